@@ -221,3 +221,46 @@ def cluster_table(directory: Path) -> str:
         until("the node serves again", lambda: again.search(where="a = 1")[0] == 200)
         assert again.keys(where="a = 1", order="a") == [*keys, "last"] and again.row("GET", "k2a") == {"a": 1, "f0": 9, "f1": 1, "f2": 1}
     return f"{len(keys)} rows of 3 versions at 3 nodes"
+
+
+def _times(*names: str) -> dict[str, Any]:
+    time = {"type": "long", "logicalType": "timestamp-nanos"}
+    return {"type": "record", "name": "R", "fields": [{"name": name, "type": ["null", time], "default": None} for name in names]}
+
+
+def registry_types(directory: Path) -> str:
+    """Conditions, indexes, watches and transactions compare by the registry's types, from the first request after a kill."""
+    with Weir(directory, COMMON) as broker:
+        table = Table(broker, "times").make("kv.indexes=at")
+        registry(broker).register("times-value", _times("at"))
+        for key, time in (("a", "11:00:00"), ("b", "12:00:00"), ("c", "12:00:00.000000001")):
+            table.row("PUT", key, {"at": f"2030-01-31T{time}Z"})
+        noon = "at = '2030-01-31 13:00+01'"
+        assert table.keys(where=noon) == ["b"] and "index at" in table.search(where=noon, explain="")[1]["explain"]
+        broker.kill()
+        broker.start()
+        table = Table(broker, "times")
+        assert table.keys(where="at >= '2030-01-31 12:00'", order="at desc") == ["c", "b"]
+        assert table.keys(where="at starts with '2030-01-31T11'") == ["a"]
+        assert "T12:00:00.000000000Z" in weir(broker, "kv", "watch", "times", "--current", "--where", noon, "-n", "1")
+        for time, status in (("15:00:00", 200), ("12:00:00", 412)):
+            table.row("PUT", "b", {})
+            search = {"topic": "times", "where": noon, "seen": table.search(where=noon, seen="")[1]["seen"]}
+            table.row("PUT", "phantom", {"at": f"2030-01-31T{time}Z"})
+            commit = {"searches": [search], "writes": [{"topic": "times", "key": "d", "put": {}}]}
+            assert table.site.ask("POST", "/kv", commit)[0] == status
+    return "an index, a watch and a transaction"
+
+
+def scattered_registry_types(directory: Path) -> str:
+    """The parts of a query agree on the types, whichever node is the first to know a new schema."""
+    with Cluster("weir", directory, SETTINGS) as three:
+        Table(three.brokers[1], "times").make(partitions=3)
+        tables, keys = [Table(three.brokers[node], "times") for node in NODES], list("abcdef")
+        registry(tables[0].broker).register("times-value", _times("at"))
+        for hour, key in enumerate(keys):
+            tables[0].row("PUT", key, {"at": f"2030-01-31T0{hour}:00:00Z"})
+        for turn, table in enumerate(tables):
+            registry(tables[0].broker).register("times-value", _times("at", f"new{turn}"))
+            assert table.keys(where="at >= '2030-01-31 02:00'", order="at") == keys[2:]
+    return "4 versions at 3 nodes"

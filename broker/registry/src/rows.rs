@@ -60,6 +60,11 @@ impl Schemas for Registry {
         let _ = self.refresh_blocking();
     }
 
+    fn is_recent(self: Arc<Self>) -> bool {
+        let cache = self.cache.load();
+        self.is_cache_usable(&cache) && (cache.as_of.is_some() || cache.position.is_some())
+    }
+
     fn columns(self: Arc<Self>, topic: &str) -> Option<Arc<Columns>> {
         let cache = self.cache.load_full();
         self.is_cache_usable(&cache);

@@ -314,7 +314,10 @@ impl Tables {
                         table.reload_strict_columns();
                         table.set_unique_constraints(&indexes);
                         table.declare_indexes(&indexes);
-                        table.remove_undeclared_files();
+                        // The name of a file depends on the types.
+                        if indexes.is_empty() || !table.has_outdated_columns() {
+                            table.remove_undeclared_files();
+                        }
                     }
                     Err(_) => block_producers(),
                 }

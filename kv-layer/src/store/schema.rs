@@ -9,7 +9,10 @@ use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use model::columns::Columns;
 use model::{Error, Result};
+use node::metadata::features::supports_level;
+use node::metadata::image::Image;
 
 use super::{Write, key_text, with_row_key};
 
@@ -27,9 +30,15 @@ pub trait Schemas {
     /// Waits, with a timeout, until this node knows all schemas that are registered so far.
     fn know_all(self: Arc<Self>);
 
+    /// Whether this node has read the registry recently enough to rely on [`Schemas::columns`]. If not, it starts to.
+    #[doc(hidden)]
+    fn is_recent(self: Arc<Self>) -> bool {
+        true
+    }
+
     /// The columns of a topic's decoded values, across the versions of its subject that this node knows.
     #[doc(hidden)]
-    fn columns(self: Arc<Self>, _topic: &str) -> Option<Arc<model::columns::Columns>> {
+    fn columns(self: Arc<Self>, _topic: &str) -> Option<Arc<Columns>> {
         None
     }
 
@@ -87,6 +96,16 @@ impl SchemaCodec {
                 reason,
             },
         }
+    }
+
+    /// The registry's types for queries. Earlier releases ignore them, and all parts of a query must compare alike.
+    pub(crate) fn columns(&self, image: &Image) -> Option<Arc<Columns>> {
+        let registry = self.registry.get().filter(|_| supports_level(image, 3))?;
+        registry.clone().columns(&self.topic)?.for_decoded_rows().map(Arc::new)
+    }
+
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.registry.get().is_none_or(|it| !it.clone().is_recent())
     }
 
     pub(crate) fn sync_schemas(&self) {

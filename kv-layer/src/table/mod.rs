@@ -171,12 +171,24 @@ impl Table {
         &self.partition
     }
 
-    pub(crate) fn columns(&self) -> Option<Arc<Columns>> {
+    pub(crate) fn declared_columns(&self) -> Option<Arc<Columns>> {
         columns_of(&self.node.image(), &self.partition.topic)
     }
 
+    /// The declared columns, or else the registry's.
+    pub(crate) fn columns(&self) -> Option<Arc<Columns>> {
+        self.declared_columns()
+            .or_else(|| self.schema_codec()?.columns(&self.node.image()))
+    }
+
+    /// Whether the registry may have other types than [`Table::columns`] returns.
+    pub(crate) fn has_outdated_columns(&self) -> bool {
+        self.schema_codec().is_some_and(|it| it.is_outdated()) && self.declared_columns().is_none()
+    }
+
     pub(crate) fn reload_strict_columns(&self) {
-        self.strict_columns.store(self.columns().filter(|it| it.is_strict));
+        self.strict_columns
+            .store(self.declared_columns().filter(|it| it.is_strict));
     }
 
     /// The current time for expiry.

@@ -10,10 +10,22 @@ use super::Topic;
 use crate::store::{all_forms, columns_of};
 
 impl Topic {
-    /// The table's declared columns, if any.
+    /// The table's declared columns, or else those from [`Topic::use_registry_columns`].
     #[doc(hidden)]
     pub fn columns(&self) -> Option<Arc<Columns>> {
-        columns_of(&self.tables.node.image(), &self.name)
+        columns_of(&self.tables.node.image(), &self.name).or_else(|| self.registry_columns.clone())
+    }
+
+    /// Makes this handle compare by the types that the node now knows from the registry, and returns whether those are recent.
+    /// `None` if the table does not take its types from there.
+    #[doc(hidden)]
+    pub fn use_registry_columns(&mut self) -> Option<bool> {
+        let (codec, image) = (self.tables.schema_codec(&self.name)?, self.tables.node.image());
+        columns_of(&image, &self.name).is_none().then(|| {
+            let is_recent = !codec.is_outdated();
+            self.registry_columns = codec.columns(&image);
+            is_recent
+        })
     }
 
     /// Binds a query to the declared columns. Every query method does this itself, except [`Topic::matches`].

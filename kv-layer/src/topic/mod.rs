@@ -67,6 +67,8 @@ pub struct Topic {
     selected_partitions: Option<Arc<subset::Subset>>,
     /// The partitions whose read barrier [`Topic::as_of_now`] has passed, if the handle had `selected_keys`.
     fresh_partitions: Option<Arc<[i32]>>,
+    /// See [`Topic::use_registry_columns`].
+    registry_columns: Option<Arc<model::columns::Columns>>,
     cached: Arc<Mutex<Option<Arc<LocalPartitions>>>>,
     /// The tables in which command batches have read uncommitted rows since the last [`Topic::settle_all`].
     dirty_reads: Arc<Mutex<Vec<Arc<LocalPartitions>>>>,
@@ -92,6 +94,7 @@ impl Topic {
             selected_keys: None,
             selected_partitions: None,
             fresh_partitions: None,
+            registry_columns: None,
             cached: Arc::default(),
             dirty_reads: Arc::default(),
             ids: (Arc::default(), 0),

@@ -31,37 +31,43 @@ impl PredicateReads {
         // Check from offset 0 if the partition did not exist, or if its log is now shorter and so was replaced.
         let from = end.filter(|end| *end <= table.reader.end_offset()).unwrap_or(0);
         // The query may have compared by other types, so any write since then is a conflict.
-        let is_retyped = from <= table.retyped_at.load(Ordering::Acquire);
-        let (find, until) = match table.columns() {
-            _ if is_retyped => (&Find::all(Condition::All), &None),
-            Some(columns) => (&searched.find.clone().typed(&columns), &searched.until),
-            None => (&searched.find, &searched.until),
+        let (find, until) = (&searched.find, &searched.until);
+        let compares = find.condition != Condition::All || !find.order.is_empty();
+        let is_retyped = from <= table.retyped_at.load(Ordering::Acquire) || compares && table.has_outdated_columns();
+        let (forms, until) = match table.columns() {
+            _ if is_retyped => (vec![Find::all(Condition::All)], &None),
+            // The node that ran the query may not have had the registry's types yet.
+            Some(columns) if table.layout.by_schema => (vec![find.clone().typed(&columns), find.clone()], until),
+            Some(columns) => (vec![find.clone().typed(&columns)], until),
+            None => (vec![find.clone()], until),
         };
-        let keys = &table.layout.keys;
-        let shape = AsStored::new(values, find.in_key.clone());
-        let order = shape.whole_order(&find.order);
-        let matcher = Matcher::new(&find.condition, shape).sorted_by(&order);
-        let ranking = Ranking::of(find, order, keys.clone())?;
-        let rank = |cursor: &Option<_>| cursor.as_ref().map(|cursor| ranking.rank_of(cursor)).transpose();
-        let (after, until) = (rank(&find.after)?, rank(until)?);
         let checked_to = self.checked_to.get_mut();
         *checked_to = match self.list.is_empty() {
             true => from,
             false => from.min(*checked_to),
         };
         self.codec = table.schema_codec();
-        let found = searched.found.iter().filter(of_partition);
-        self.list.push(Predicate {
-            matcher,
-            keys: keys.clone(),
-            prefix: find.prefix.clone(),
-            skip_invalid: find.skip_invalid,
-            after,
-            until,
-            from,
-            found: found.map(|at| at.offset).collect(),
-            ranking,
-        });
+        let keys = &table.layout.keys;
+        for find in &forms {
+            let shape = AsStored::new(values, find.in_key.clone());
+            let order = shape.whole_order(&find.order);
+            let matcher = Matcher::new(&find.condition, shape).sorted_by(&order);
+            let ranking = Ranking::of(find, order, keys.clone())?;
+            let rank = |cursor: &Option<_>| cursor.as_ref().map(|cursor| ranking.rank_of(cursor)).transpose();
+            let (after, until) = (rank(&find.after)?, rank(until)?);
+            let found = searched.found.iter().filter(of_partition);
+            self.list.push(Predicate {
+                matcher,
+                keys: keys.clone(),
+                prefix: find.prefix.clone(),
+                skip_invalid: find.skip_invalid,
+                after,
+                until,
+                from,
+                found: found.map(|at| at.offset).collect(),
+                ranking,
+            });
+        }
         Ok(())
     }
 }

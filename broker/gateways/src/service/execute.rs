@@ -8,6 +8,7 @@ use table_api::{ApiError, Change, Operation, Reply, Request, Table, Transaction}
 use tables::{DeclaredIndexes, Topic, WriteId};
 use weir_network::table_conversion;
 
+use super::columns::needs_registry_columns;
 use super::forward::LazyHttpRequest;
 use super::{CallOutput, Outcome, RequestContext, Result, TableService, idempotency, row, stream};
 
@@ -29,7 +30,10 @@ impl TableService {
                 return Ok((Outcome::Reply(self.commit(context, transaction, id).await?), None));
             }
         };
-        let (topic, declared) = self.open_table(table, operation)?;
+        let (mut topic, declared) = self.open_table(table, operation)?;
+        if needs_registry_columns(context, operation) {
+            self.use_registry_columns(&mut topic, false).await?;
+        }
         let reply = match operation {
             Operation::Search(search) => return Ok((self.search(context, topic, search, None).await?, declared)),
             Operation::Watch(watch) => {

@@ -46,10 +46,11 @@ impl TableService {
     }
 
     async fn route_unchecked(&self, context: RequestContext<'_>, request: &Request) -> Result<CallOutput> {
-        if let Request::Table(table, Operation::Search(search)) = request
+        if let Request::Table(table, operation @ Operation::Search(search)) = request
             && search.is_for_columns()
         {
-            return Ok((Outcome::Reply(self.declared_columns(&table.name)?), None));
+            let (topic, _) = self.open_table(table, operation)?;
+            return Ok((Outcome::Reply(Box::pin(self.query_columns(topic)).await?), None));
         }
         if !self.is_clustered {
             return self.execute(context, request, &LazyHttpRequest::default()).await;

@@ -75,14 +75,6 @@ fn has_free_memory(memory: &ResponseReservation) -> bool {
 }
 
 impl TableService {
-    /// Reads only this node's metadata, so it needs no replica and no leader.
-    pub(super) fn declared_columns(&self, table: &str) -> Result<Reply> {
-        let image = self.authorizer.node.image();
-        image.topic(table).ok_or_else(|| ApiError::no_table(table))?;
-        let columns = tables::columns_of(&image, table).unwrap_or_default();
-        Ok(Reply::Document(json!({ "columns": columns.to_string() })))
-    }
-
     /// Reads `keys` rows by calling `read` with a byte limit. Small reads have no concurrency limit. A read that turns
     /// out to be large is run again in a slot.
     pub(super) async fn read_by_key<F>(

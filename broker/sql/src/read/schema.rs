@@ -24,7 +24,7 @@ pub(crate) enum Sampling {
 #[derive(Debug, Clone)]
 pub(crate) struct TopicSchema {
     pub(crate) declared: Option<Arc<Columns>>,
-    /// Whether the declaration is derived from registered schemas. The table engine does not use those.
+    /// Whether the declaration is derived from registered schemas. The table engine does not apply those to SQL's lookups.
     pub(crate) is_from_registry: bool,
     /// The offset range of each partition. Empty for a table.
     pub(super) offsets: Vec<Range<i64>>,

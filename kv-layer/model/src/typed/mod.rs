@@ -14,13 +14,30 @@ mod tests;
 pub(crate) use collation::{Collation, PlainDecimal, stored_value};
 pub(crate) use comparison::{ExactLiterals, TypedTest};
 
-use crate::columns::Columns;
+use crate::columns::{Columns, Scalar};
 use crate::{Condition, FieldPath, Find, Test};
 
 impl Columns {
     /// Lets nodes check that they have the same declaration.
     pub fn checksum(&self) -> u32 {
         crc32fast::hash(self.to_string().as_bytes())
+    }
+
+    /// Those of a registered schema's columns that conditions compare by type. Only times and decimals need that, so other
+    /// fields keep their untyped indexes. A time without a precision is text, with up to nine fractional digits.
+    #[doc(hidden)]
+    pub fn for_decoded_rows(&self) -> Option<Self> {
+        let mut kept = self.clone();
+        kept.columns.retain_mut(|column| {
+            if let Scalar::Timestamp(digits) | Scalar::TimestampTz(digits) = &mut column.ty.scalar {
+                digits.get_or_insert(9);
+            }
+            !matches!(
+                Collation::of(column.ty.scalar),
+                None | Some(Collation::Boolean | Collation::Number | Collation::Uuid)
+            )
+        });
+        (!kept.is_empty()).then_some(kept)
     }
 }
 

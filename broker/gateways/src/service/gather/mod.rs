@@ -19,10 +19,11 @@ use node::Node;
 use table_api::{ApiError, Operation, Output, Request, Table};
 use tables::{PartitionSet, Preference, Topic};
 
+use super::columns::needs_registry_columns;
 use super::forward::{ForwardError, LazyHttpRequest};
 use super::retry::wait_for_node_failure;
 use super::stream::{Source, stream_outcome};
-use super::{CallOutput, Outcome, RequestContext, Result, Retry, TableService};
+use super::{COLUMNS_CHANGED, CallOutput, Outcome, RequestContext, Result, Retry, TableService};
 pub(super) use merged::MergedStream;
 pub(super) use part::{QueryPhase, SubRequest, SubRequestOptions};
 
@@ -65,12 +66,16 @@ impl TableService {
         operation: &Operation,
     ) -> Result<CallOutput> {
         let (topic, declared) = self.open_table(table, operation)?;
-        let topic = topic.for_keys([]);
+        let mut topic = topic.for_keys([]);
         // This also creates the request's declared indexes, so the sub-requests omit them.
         if !self.with_timeout(topic.exists()).await? {
             return Err(ApiError::no_table(&table.name));
         }
-        let gather = Gather {
+        let uses_registry = needs_registry_columns(context, operation);
+        if uses_registry {
+            self.use_registry_columns(&mut topic, false).await?;
+        }
+        let mut gather = Gather {
             service: self,
             context: RequestContext {
                 original: None,
@@ -84,7 +89,15 @@ impl TableService {
             topic,
         };
         let outcome = match operation {
-            Operation::Search(search) => gather.search(search).await?,
+            Operation::Search(search) => match gather.search(search).await {
+                // Another node may know a newer schema.
+                Err(error) if uses_registry && error.reason() == COLUMNS_CHANGED => {
+                    self.use_registry_columns(&mut gather.topic, true).await?;
+                    gather.columns = gather.topic.columns().unwrap_or_default();
+                    gather.search(search).await?
+                }
+                outcome => outcome?,
+            },
             Operation::Watch(watch) => return Ok((self.with_timeout(gather.watch(watch)).await?, None)),
             Operation::Group(group, cursor) => {
                 let position = self

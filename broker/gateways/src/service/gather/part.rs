@@ -8,6 +8,7 @@ use serde_json::json;
 use table_api::{ApiError, Operation, Reply, Request};
 use tables::{PartitionSet, Topic};
 
+use crate::service::columns::needs_registry_columns;
 use crate::service::{COLUMNS_CHANGED, Outcome, RequestContext, Result, TableService, stream};
 
 const PARTITIONS: HeaderName = HeaderName::from_static("weir-partitions");
@@ -82,7 +83,7 @@ impl TableService {
         let Request::Table(table, operation) = request else {
             return Err(not_a_query().into());
         };
-        let topic = self
+        let mut topic = self
             .open_table(table, operation)?
             .0
             .for_partitions(set, options.table_rows);
@@ -90,11 +91,20 @@ impl TableService {
         let position = match (operation, &options.step) {
             (Operation::Search(search), _) => {
                 let expected = options.columns;
+                // The gathering node decides whether the registry's types apply, and may know a newer schema.
+                for must_refresh in [false, true] {
+                    if check_columns(&topic, expected).is_err() {
+                        self.use_registry_columns(&mut topic, must_refresh).await?;
+                    }
+                }
                 check_columns(&topic, expected)?;
                 let outcome = self.search(context, topic.clone(), search, Some(options)).await?;
                 return check_columns(&topic, expected).map(|()| outcome);
             }
             (Operation::Watch(watch), _) => {
+                if needs_registry_columns(context, operation) {
+                    self.use_registry_columns(&mut topic, false).await?;
+                }
                 let source = self
                     .with_timeout(stream::open_watch_source(&topic, watch, &watch.from))
                     .await?;

@@ -11,6 +11,7 @@ use table_api::{Operation, Output, Page, Reply, Search, check_has_fields};
 use tables::{Preference, merge_pages};
 
 use super::{Gather, MergedStream, QueryPhase, SubRequestOptions, SubRequestResult};
+use crate::service::columns::compares_values;
 use crate::service::{Outcome, Result, offload_if_large, unexpected_reply};
 
 impl Gather<'_> {
@@ -84,9 +85,8 @@ impl Gather<'_> {
             Output::Summary | Output::Sample(_) => &search.find.as_set(),
             _ => &search.find,
         };
-        let compares = find.condition != Condition::All || !find.order.is_empty() || search.output == Output::Summary;
         let mut options = SubRequestOptions {
-            columns: compares.then(|| self.columns.checksum()),
+            columns: compares_values(search).then(|| self.columns.checksum()),
             ..SubRequestOptions::default()
         };
         if search.explain || self.topic.is_limited_by_size(find, search.output == Output::Page) {
