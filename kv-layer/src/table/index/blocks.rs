@@ -4,6 +4,7 @@
 //! with an empty start key.
 
 pub(super) mod encoding;
+pub(super) mod run;
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -51,23 +52,34 @@ impl Default for Blocks {
 impl Blocks {
     /// Adds an entry, or raises the offset of an existing one. Returns whether the entry is new.
     pub(super) fn put(&mut self, entry: &[u8], offset: i64) -> bool {
-        let found = self
-            .blocks
-            .range_mut::<[u8], _>((Unbounded, Included(entry)))
-            .next_back();
-        let (_, block) = found.expect("the first block has an empty start key");
-        let before = block.size();
-        if !block.put(entry, offset) {
-            return false;
+        let before = self.len;
+        self.put_sorted([(entry, offset)]);
+        self.len > before
+    }
+
+    /// Like [`Blocks::put`] for ascending entries. Those of one block share its lookup and one pass over it.
+    pub(super) fn put_sorted<'e>(&mut self, entries: impl IntoIterator<Item = (&'e [u8], i64)>) {
+        let mut entries = entries.into_iter().peekable();
+        while let Some((first, offset)) = entries.next() {
+            let next_block = |_| self.blocks.range::<[u8], _>((Excluded(first), Unbounded)).next();
+            let end = entries.peek().and_then(next_block).map(|(start, _)| start.clone());
+            let mut up_to_first = self.blocks.range_mut::<[u8], _>((Unbounded, Included(first)));
+            let (_, block) = up_to_first.next_back().expect("the first block has an empty start key");
+            let (len, size) = (block.len, block.size());
+            let mut at = block.put(0, first, offset);
+            while block.bytes.len() <= BLOCK_BYTES
+                && let Some((entry, offset)) = entries.next_if(|it| end.as_deref().is_none_or(|end| it.0 < end))
+            {
+                at = block.put(at, entry, offset);
+            }
+            self.len += block.len - len;
+            let split = (block.len > len && block.bytes.len() > BLOCK_BYTES).then(|| block.split());
+            self.size = self.size - size + block.size();
+            if let Some((start, half)) = split {
+                self.size += half.size();
+                self.blocks.insert(start, half);
+            }
         }
-        self.len += 1;
-        let split = (block.bytes.len() > BLOCK_BYTES).then(|| block.split());
-        self.size = self.size - before + block.size();
-        if let Some((start, half)) = split {
-            self.size += half.size();
-            self.blocks.insert(start, half);
-        }
-        true
     }
 
     /// Schedules `count` more entries for sweeping. Sweeping two entries for each one that is added or becomes stale
@@ -160,21 +172,13 @@ impl Block {
     }
 
     fn entries(&self) -> impl Iterator<Item = (&[u8], i64)> {
-        let mut rest = &self.bytes[..];
-        std::iter::from_fn(move || {
-            let (length, more) = rest.split_first_chunk::<LENGTH_PREFIX_BYTES>()?;
-            let (entry, more) = more.split_at(usize::from(u16::from_be_bytes(*length)));
-            let (offset, more) = more.split_first_chunk::<OFFSET_LEN>()?;
-            rest = more;
-            Some((entry, read_offset(offset)))
-        })
+        decode_entries(&self.bytes)
     }
 
-    /// Returns whether the entry is new.
-    fn put(&mut self, entry: &[u8], offset: i64) -> bool {
-        let mut at = 0;
+    /// Returns the entry's position. The search starts at position `at`, before which all entries must be smaller.
+    fn put(&mut self, mut at: usize, entry: &[u8], offset: i64) -> usize {
         let mut existing = None;
-        for (known, known_offset) in self.entries() {
+        for (known, known_offset) in decode_entries(&self.bytes[at..]) {
             if known >= entry {
                 existing = (known == entry).then_some(known_offset);
                 break;
@@ -186,13 +190,22 @@ impl Block {
                 let position = at + LENGTH_PREFIX_BYTES + entry.len();
                 self.bytes[position..position + OFFSET_LEN].copy_from_slice(&write_offset(offset));
             }
-            return false;
+        } else {
+            self.insert(at, entry, offset);
         }
+        at
+    }
+
+    fn insert(&mut self, at: usize, entry: &[u8], offset: i64) {
         let length = u16::try_from(entry.len()).expect("the fields of an index have a few hundred bytes each");
-        let new = [&length.to_be_bytes()[..], entry, &write_offset(offset)].concat();
-        self.bytes.splice(at..at, new);
+        let (end, added) = (self.bytes.len(), LENGTH_PREFIX_BYTES + entry.len() + OFFSET_LEN);
+        self.bytes.resize(end + added, 0);
+        self.bytes.copy_within(at..end, at + added);
+        let (prefix, rest) = self.bytes[at..at + added].split_at_mut(LENGTH_PREFIX_BYTES);
+        prefix.copy_from_slice(&length.to_be_bytes());
+        rest[..entry.len()].copy_from_slice(entry);
+        rest[entry.len()..].copy_from_slice(&write_offset(offset));
         self.len += 1;
-        true
     }
 
     /// Splits off the second half, and returns it with its start key.
@@ -231,6 +244,16 @@ impl Block {
     }
 }
 
+fn decode_entries(mut rest: &[u8]) -> impl Iterator<Item = (&[u8], i64)> {
+    std::iter::from_fn(move || {
+        let (length, more) = rest.split_first_chunk::<LENGTH_PREFIX_BYTES>()?;
+        let (entry, more) = more.split_at(usize::from(u16::from_be_bytes(*length)));
+        let (offset, more) = more.split_first_chunk::<OFFSET_LEN>()?;
+        rest = more;
+        Some((entry, read_offset(offset)))
+    })
+}
+
 /// Offsets have 48 bits here, as in the keydir.
 fn write_offset(offset: i64) -> [u8; OFFSET_LEN] {
     let [_, _, bytes @ ..] = offset.to_be_bytes();
@@ -262,10 +285,20 @@ mod tests {
             puts in prop::collection::vec((0u16..1_000, 0i64..1 << 48), 0..1_500),
             range in (0u16..1_000, 0u16..1_000),
             alive in 1i64..4,
+            (run_len, chunk_len) in (1usize..600, 1usize..300),
         ) {
             let (mut blocks, mut model) = (Blocks::default(), BTreeMap::<Vec<u8>, i64>::new());
+            for puts in puts.chunks(run_len) {
+                let mut run = run::Run::default();
+                for &(number, offset) in puts {
+                    match offset % 4 {
+                        0 => _ = blocks.put(&entry(number), offset),
+                        _ => run.push(&entry(number), offset),
+                    }
+                }
+                run.sorted_chunks(chunk_len).for_each(|chunk| blocks.put_sorted(chunk.entries()));
+            }
             for (number, offset) in puts {
-                blocks.put(&entry(number), offset);
                 let known = model.entry(entry(number)).or_default();
                 *known = offset.max(*known);
             }

@@ -30,6 +30,7 @@ use super::Table;
 use crate::runtime::spawn_error;
 use crate::store::{HASH_LEN, IndexKind, KeyHash, Keydir, Row, SchemaCodec, all_forms, has_schema_header, indexes_of};
 use blocks::Blocks;
+use blocks::run::Run;
 use saved::SavedIndexes;
 use text::TextIndexes;
 
@@ -41,9 +42,13 @@ const LIST_ROWS_PREFIX: &[u8] = &[1];
 /// The lower bound of the encoded values.
 const VALUE_RANGE_START: &[u8] = &[2];
 /// The number of entries that an index build adds under one lock.
-const ENTRIES_PER_LOCK: usize = if cfg!(test) { 2 } else { 64 };
+const ENTRIES_PER_LOCK: usize = if cfg!(test) { 2 } else { 128 };
 /// The limit of the entries that an index build sorts at once. They are not counted as table memory.
-const MAX_SORT_BYTES: usize = 4 << 20;
+const MAX_SORT_BYTES: usize = 32 << 20;
+/// Replaces [`MAX_SORT_BYTES`] if table memory has no room for that much.
+const LOW_MEMORY_SORT_BYTES: usize = 4 << 20;
+/// A build sorts one new row for this many indexed ones, so that a block gets as many entries per visit at any index size.
+const INDEXED_ROWS_PER_SORTED_ROW: usize = if cfg!(test) { 16 } else { 4 };
 /// The number of keys that are read from an index under one lock. The rows are read without the lock.
 pub(crate) const KEYS_PER_STEP: usize = if cfg!(test) { 2 } else { 256 };
 
@@ -371,29 +376,29 @@ impl Table {
     ) -> Result<bool> {
         self.mark_index_used(&definition.used_ms);
         self.check_index_memory(&definition.kind)?;
-        // Entries are added in order, and more at once as the index grows, so that several share a block's cache misses.
-        let wanted = ENTRIES_PER_LOCK.max(definition.filled.load(Ordering::Relaxed) / 16);
-        let (mut bytes, mut entries, mut count) = (Vec::new(), Vec::new(), 0);
+        let wanted = ENTRIES_PER_LOCK.max(definition.filled.load(Ordering::Relaxed) / INDEXED_ROWS_PER_SORTED_ROW);
+        // The entries need room twice: in the run, and in the index.
+        let max_bytes = match self.memory().has_room(2 * MAX_SORT_BYTES) {
+            true => MAX_SORT_BYTES,
+            false => LOW_MEMORY_SORT_BYTES,
+        };
+        let (mut run, mut count) = (Run::default(), 0);
         while count < wanted
-            && bytes.len() + size_of_val(&entries[..]) < MAX_SORT_BYTES
+            && run.size() < max_bytes
             && let Some(row) = rows.next().transpose()?
         {
             let hash = self.keydir.hash(&row.key);
             for entry in definition.entries(&self.layout.keys, hash, &row.key, &row.value) {
-                entries.push((bytes.len()..bytes.len() + entry.len(), row.offset));
-                bytes.extend(entry);
+                run.push(&entry, row.offset);
             }
             count += 1;
         }
-        entries.sort_unstable_by_key(|(range, _)| &bytes[range.clone()]);
-        for entries in entries.chunks(ENTRIES_PER_LOCK) {
+        for chunk in run.sorted_chunks(ENTRIES_PER_LOCK) {
             let mut list = self.indexes.list.write();
             let index = list.iter_mut().find(|index| index.has_definition(definition));
             let Some(index) = index else { return Ok(false) };
             // If a row was overwritten meanwhile, its new entries exist already, and these are stale.
-            for (range, offset) in entries {
-                index.blocks.put(&bytes[range.clone()], *offset);
-            }
+            index.blocks.put_sorted(chunk.entries());
             RwLockWriteGuard::unlock_fair(list);
         }
         definition.filled.fetch_add(count, Ordering::Relaxed);
