@@ -18,6 +18,8 @@ const KEY_LIST_BUDGET: Duration = Duration::from_millis(300);
 const SHUTDOWN_KEY_LIST_BUDGET: Duration = Duration::from_secs(2);
 /// The time limit for saving indexes in one maintenance pass.
 const INDEX_SAVE_BUDGET: Duration = Duration::from_millis(50);
+/// The additional time for indexes that have no file yet.
+const NEW_INDEX_SAVE_BUDGET: Duration = Duration::from_millis(600);
 /// The time limit for key lists and indexes together. Shutdown must finish before it is aborted.
 const SHUTDOWN_BUDGET: Duration = Duration::from_secs(3);
 
@@ -33,6 +35,9 @@ impl Tables {
         self.maintain_commits();
         self.step_tables_within_budget(KEY_LIST_BUDGET, |table| table.write_key_list_step(false));
         self.step_tables_within_budget(INDEX_SAVE_BUDGET, |table| table.save_index_step(false));
+        self.step_tables_within_budget(NEW_INDEX_SAVE_BUDGET, |table| {
+            table.is_saving_new_index() && table.save_index_step(false)
+        });
         self.step_tables_within_budget(KEY_LIST_BUDGET, Table::full_save_step);
     }
 

@@ -48,6 +48,8 @@ const MAX_FULL_SAVE_BYTES: usize = 256 << 20;
 pub(super) struct SavedIndexes {
     saved: HashMap<IndexFingerprint, SavedPosition>,
     writing: Option<IndexFileWriter>,
+    /// Whether the index in `writing` has no file yet.
+    is_first_save: bool,
 }
 
 /// The offset up to which an index is saved.
@@ -105,7 +107,8 @@ impl Table {
                 };
                 // A placeholder until the file is complete.
                 let (from, last) = (self.applied_offset(), None);
-                saves.saved.insert(to_save.identity, SavedPosition { from, last });
+                let previous = saves.saved.insert(to_save.identity, SavedPosition { from, last });
+                saves.is_first_save = previous.is_none();
                 match IndexFileWriter::begin(self, to_save) {
                     Ok(writing) => writing,
                     Err(error) => {
@@ -127,6 +130,12 @@ impl Table {
             }
         }
         true
+    }
+
+    /// Whether the index that is being saved would have to be rebuilt after a crash.
+    pub(crate) fn is_saving_new_index(&self) -> bool {
+        let saves = self.indexes.saves.lock();
+        saves.writing.is_some() && saves.is_first_save
     }
 
     fn log_save_error(&self, error: &model::Error) {
@@ -218,6 +227,7 @@ impl Table {
         if let Some(writing) = saves.writing.take_if(|writing| !kept.contains(&writing.identity)) {
             writing.discard();
         }
+        saves.saved.retain(|identity, _| kept.contains(identity));
         drop(saves);
         let files = self.reader.files();
         let Some(_held) = files.hold() else { return };

@@ -120,6 +120,26 @@ fn index_that_only_grows_is_saved_again() {
 }
 
 #[test]
+fn only_an_index_without_a_file_is_saved_as_new() {
+    let env = TestEnv::start(&SimulatedDisk::new(1), &Arc::default());
+    let write_rows = || (0..=u8::MAX).for_each(|key| write(&env, key, Some(key % 5)));
+    let saves_as_new = || {
+        assert!(env.table.save_index_step(false));
+        let is_new = env.table.is_saving_new_index();
+        while env.table.save_index_step(false) {}
+        assert!(!env.table.is_saving_new_index());
+        is_new
+    };
+    write_rows();
+    find(&env, 3);
+    assert!(saves_as_new());
+    write_rows();
+    assert!(!saves_as_new());
+    env.table.remove_index_files(&[]);
+    assert!(saves_as_new());
+}
+
+#[test]
 fn ignores_corrupt_or_foreign_index_file() {
     let (disk, clock) = (SimulatedDisk::new(1), Arc::<TestClock>::default());
     let env = TestEnv::start(&disk, &clock);
