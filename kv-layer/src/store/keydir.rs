@@ -255,6 +255,13 @@ impl Keydir {
         hashes.iter().map(find).collect()
     }
 
+    /// Loads the slots of keys that are about to be written, so that their cache misses overlap.
+    pub(crate) fn prefetch(&self, hashes: impl Iterator<Item = KeyHash>) {
+        let shards: [_; SHARDS] = std::array::from_fn(|shard| self.shards[shard].read());
+        let touched = hashes.map(|hash| shards[hash.shard()].prefetch_for_put(hash));
+        std::hint::black_box(touched.fold(0, std::ops::BitXor::bitxor));
+    }
+
     /// Sets the location of the key's latest record.
     pub(crate) fn put(&self, hash: KeyHash, location: Location) {
         self.put_slot(hash, Slot::new(hash, location));

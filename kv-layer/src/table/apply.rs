@@ -14,10 +14,12 @@ use storage::record_batch::BatchHeader;
 
 use super::Table;
 use crate::store::{
-    KeyHash, READ_BYTES, RecordKind, Value, for_each_batch, for_each_key, read_batches, read_log, read_stable,
+    KeyHash, Location, READ_BYTES, RecordKind, Value, for_each_batch, for_each_key, read_batches, read_log, read_stable,
 };
 
 const LOG_TARGET: &str = "tables::apply";
+/// The number of keys whose keydir slots are prefetched together. For fewer, locking all shards does not pay off.
+const KEYS_PER_PREFETCH: usize = if cfg!(test) { 2 } else { 128 };
 
 impl Table {
     /// Applies all stable records below `end`, which must be committed.
@@ -84,28 +86,39 @@ impl Table {
         // The log start offset may be inside this batch.
         let start = self.reader.start_offset();
         let times = self.write_times(header, batch)?;
-        for_each_key(header, batch, at, self.max_decompressed, |key, location, value| {
+        let mut changes = Vec::new();
+        let result = for_each_key(header, batch, at, self.max_decompressed, |key, location, value| {
             if location.offset < start {
                 return;
             }
-            let hash = self.keydir.hash(key);
-            // Set the expiry time before the row appears, and clear it after the row is removed.
-            match times.attach_write_time(self.classify_record(key, location.offset, value), location.offset) {
-                RecordKind::RowWithTtl(written_ms) => {
-                    self.expiries.set_write_time(hash, location.offset, written_ms);
-                    self.keydir.put(hash, location);
-                    return;
-                }
-                RecordKind::Row(expiry_ms) => {
-                    self.expiries.set(hash, location.offset, expiry_ms);
-                    self.keydir.put(hash, location);
-                    return;
-                }
-                RecordKind::Tombstone => self.keydir.remove(hash),
-                RecordKind::Skipped(reason) => self.keydir.put_skipped(hash, location.offset, reason),
+            let kind = times.attach_write_time(self.classify_record(key, location.offset, value), location.offset);
+            changes.push((self.keydir.hash(key), location, kind));
+            if changes.len() == KEYS_PER_PREFETCH {
+                self.keydir.prefetch(changes.iter().map(|(hash, ..)| *hash));
+                changes.drain(..).for_each(|change| self.update_key(change));
             }
-            self.expiries.set(hash, location.offset, None);
-        })
+        });
+        changes.into_iter().for_each(|change| self.update_key(change));
+        result
+    }
+
+    fn update_key(&self, (hash, location, kind): (KeyHash, Location, RecordKind)) {
+        // Set the expiry time before the row appears, and clear it after the row is removed.
+        match kind {
+            RecordKind::RowWithTtl(written_ms) => {
+                self.expiries.set_write_time(hash, location.offset, written_ms);
+                self.keydir.put(hash, location);
+                return;
+            }
+            RecordKind::Row(expiry_ms) => {
+                self.expiries.set(hash, location.offset, expiry_ms);
+                self.keydir.put(hash, location);
+                return;
+            }
+            RecordKind::Tombstone => self.keydir.remove(hash),
+            RecordKind::Skipped(reason) => self.keydir.put_skipped(hash, location.offset, reason),
+        }
+        self.expiries.set(hash, location.offset, None);
     }
 
     /// Classifies a record as a row, a tombstone or invalid.

@@ -23,6 +23,8 @@ pub const STATE_KEY_PREFIX: &[u8] = b"__weir_view_state/";
 const GROUP_HASH_BYTES: usize = 12;
 /// Stamps are split into this many maps, so that growing one takes little time and memory.
 const SHARDS: usize = 64;
+/// The number of stamps that are inserted together, so that their cache misses overlap.
+const MAX_QUEUED_STAMPS: usize = 64;
 
 /// A record of a view's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,6 +45,8 @@ pub struct State {
     seed: u64,
     /// Indexed by key hash. Deleted keys keep their stamp, so that an older record cannot recreate the row.
     stamps: Vec<HashMap<u128, PackedStamp, RandomState>>,
+    /// The latest stamps, oldest first, which override `stamps`. Empty after a checkpoint.
+    queued_stamps: Vec<(u128, PackedStamp)>,
     /// By source key: the optional offset of its state record, and its entry. A key with an entry is not in `stamps`.
     entries: PackedMap,
     pub(crate) ranks: Ranks,
@@ -93,6 +97,7 @@ impl State {
             keeps_entries: false,
             seed,
             stamps: vec![HashMap::default(); SHARDS],
+            queued_stamps: Vec::new(),
             entries: PackedMap::default(),
             ranks: Ranks::default(),
             groups: PackedMap::default(),
@@ -132,6 +137,7 @@ impl State {
         if record.key == CHECKPOINT_KEY {
             self.checkpoint = Some(Checkpoint::decode(header()?)?);
             self.has_rows_after_checkpoint = false;
+            self.flush_stamps();
             return Ok(());
         }
         let (key, offset, kind) = match record.key.strip_prefix(STATE_KEY_PREFIX) {
@@ -168,6 +174,7 @@ impl State {
     /// Frees the stamps of tombstones that were appended before this time.
     pub fn forget_tombstones(&mut self, before_ms: i64) {
         let is_kept = |slot: &PackedStamp| slot.deleted_s == u32::MAX || i64::from(slot.deleted_s) * 1000 > before_ms;
+        self.flush_stamps();
         for shard in &mut self.stamps {
             shard.retain(|_, slot| is_kept(slot));
             shard.shrink_to(shard.len() * 2);
@@ -185,7 +192,8 @@ impl State {
 
     pub(crate) fn stamp(&self, key: &[u8]) -> Option<Stamp> {
         let hash = self.hash(key);
-        let slot = self.stamps[shard_index(hash)].get(&hash)?;
+        let queued = self.queued_stamps.iter().rfind(|it| it.0 == hash).map(|it| &it.1);
+        let slot = queued.or_else(|| self.stamps[shard_index(hash)].get(&hash))?;
         Some(Stamp {
             timestamp: slot.timestamp,
             partition: slot.partition,
@@ -219,9 +227,17 @@ impl State {
             partition,
             deleted_s: deleted_s.unwrap_or(u32::MAX),
         };
-        let hash = self.hash(key);
-        self.stamps[shard_index(hash)].insert(hash, slot);
+        self.queued_stamps.push((self.hash(key), slot));
+        if self.queued_stamps.len() == MAX_QUEUED_STAMPS {
+            self.flush_stamps();
+        }
         Ok(())
+    }
+
+    fn flush_stamps(&mut self) {
+        for (hash, slot) in self.queued_stamps.drain(..) {
+            self.stamps[shard_index(hash)].insert(hash, slot);
+        }
     }
 
     fn put_entry(&mut self, key: &[u8], offset: Option<i64>, header: &[u8]) -> Result<(), FormatError> {
@@ -232,6 +248,7 @@ impl State {
         put_optional(&mut packed, offset);
         packed.extend_from_slice(header);
         self.replace_entry(key, Some(&packed));
+        self.flush_stamps();
         self.stamps[shard_index(hash)].remove(&hash);
         Ok(())
     }

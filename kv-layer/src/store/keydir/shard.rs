@@ -67,6 +67,13 @@ impl Slots {
         slot.map_or(0, |slot| slot.0[0])
     }
 
+    /// Like [`Slots::prefetch_slot`], and loads the next cache lines too, which the search for a free slot usually reads.
+    pub(super) fn prefetch_for_put(&self, hash: KeyHash) -> u64 {
+        let home = self.home_slot_index(hash.low);
+        let load = |distance: usize| self.slots.get(home + distance).map_or(0, |slot| slot.0[0]);
+        load(0) ^ load(2) ^ load(4)
+    }
+
     /// Inserts or replaces a key's slot. Returns whether the key is new.
     pub(super) fn put(&mut self, hash: KeyHash, slot: Slot) -> bool {
         let (index, is_new) = match self.probe(hash) {
