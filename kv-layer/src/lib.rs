@@ -48,6 +48,8 @@ pub use model::{
     AsStored, Change, Commit, End, Entry, Find, From, KvRow, Matcher, Page, Precondition, RowWrite, Searched, Seen,
     Shape, Values, WatchPlace, sum,
 };
+#[doc(hidden)]
+pub use query::PointReader;
 pub use query::{Keys, Matches, merge_pages};
 pub use runtime::{Task, block_on, yield_now};
 #[doc(hidden)]

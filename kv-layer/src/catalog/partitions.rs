@@ -253,7 +253,7 @@ impl Tables {
 
     /// The tables of all partitions of a topic, if each is open and in service. Every HTTP request calls this, so it
     /// takes the broker-wide read lock once instead of once per partition.
-    fn tables_if_all_serving(&self, topic_id: Uuid, partitions: i32) -> Option<Vec<Result<Arc<Table>>>> {
+    pub(crate) fn tables_if_all_serving(&self, topic_id: Uuid, partitions: i32) -> Option<Vec<Result<Arc<Table>>>> {
         let (topics, opened) = (self.node.topics(), self.opened.read());
         let serving = |index| {
             let partition = topics.partition_by_id(topic_id, index)?;

@@ -85,7 +85,7 @@ impl Tables {
     }
 
     /// Fails until the decision log has been read.
-    pub(super) fn check_recovered(&self) -> Result<()> {
+    pub(crate) fn check_recovered(&self) -> Result<()> {
         match self.is_recovering.load(Ordering::Acquire) {
             false => Ok(()),
             true => Err(Error::Unavailable(format!(

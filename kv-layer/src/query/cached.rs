@@ -6,6 +6,7 @@ use model::{AsStored, Find, KvRow, Matcher, Result};
 use super::match_row;
 use super::plan::Plan;
 use crate::catalog::NeededPartitions;
+use crate::store::IndexKind;
 use crate::table::ReadBudget;
 use crate::topic::Topic;
 
@@ -37,11 +38,12 @@ impl Topic {
             return Ok(None);
         };
         let keys = index.record_keys(&find.condition).unwrap_or_default();
+        let kind = IndexKind::for_index_fields(&index);
         let tables = self.readable_tables().await?;
         let matcher = Matcher::new(&find.condition, AsStored::new(self.values(), find.in_key.clone()));
         let (mut rows, mut budget) = (Vec::new(), ReadBudget::default());
         for table in tables.iter() {
-            let Some(candidates) = table.search_cached(&index, &lookup, &keys, &mut budget) else {
+            let Some(candidates) = table.search_cached(&kind, &lookup.ranges, &keys, &mut budget) else {
                 return Ok(None);
             };
             for row in candidates {

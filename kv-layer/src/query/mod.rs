@@ -14,6 +14,7 @@ mod gather;
 mod index_order;
 pub(crate) mod key_scan;
 mod plan;
+mod point;
 mod ranked;
 mod top_n;
 
@@ -30,6 +31,7 @@ use top_n::TopN;
 pub use filter::Matches;
 pub use gather::merge_pages;
 pub use key_scan::Keys;
+pub use point::PointReader;
 
 const ROWS_PER_YIELD: usize = 256;
 /// A condition's cost grows with the size of a row, and a query can be cancelled only when it yields.

@@ -3,14 +3,19 @@
 //! Invariant: if a row matches a condition that the index serves, it has an entry or one of [`Index::record_keys`]. Both sides derive
 //! the record key from collation keys, which are equal if the values are.
 
+use std::ops::Range;
+
 use super::Collation;
 use crate::columns::{Columns, Datum};
 use crate::index::key_tests;
 use crate::key_fields::{join_key, string_key_format};
-use crate::{Condition, FieldPath, Found, Index, Picker, Result, Test, Value};
+use crate::{Condition, FieldPath, Found, Index, Picker, Result, Test, Value, encode};
 
 /// Maximum number of record keys that one condition looks up.
 const MAX_RECORD_KEYS: usize = 10_000;
+
+/// A range of index entries, and the displayed record key that a primary key implies.
+type PointLookup = (Range<Vec<u8>>, Option<Vec<u8>>);
 
 impl Index {
     /// The displayed record keys to read in addition to [`Index::lookup`]. `None` unless this is a primary key, and the condition limits
@@ -40,6 +45,27 @@ impl Index {
             keys = extended.collect();
         }
         Some(keys.iter().filter_map(|key| record_key(key)).collect())
+    }
+
+    /// What [`Index::lookup`] and [`Index::record_keys`] return if the first fields must equal these values. `None` if that is not
+    /// one range.
+    #[doc(hidden)]
+    pub fn point_lookup(&self, values: &[Value]) -> Option<PointLookup> {
+        let required = if self.is_primary_key() { self.fields().len() } else { 1 };
+        if self.is_text() || values.len() < required {
+            return None;
+        }
+        let (mut begin, mut keys) = (Vec::new(), Vec::new());
+        for (field, value) in self.fields().iter().zip(values) {
+            let key = match (field.collation(), value) {
+                (_, Value::Null) | (Some(Collation::Decimal), Value::Number(_)) => return None,
+                (None, _) | (Some(Collation::Number), Value::Number(_)) => Found::from(value),
+                (Some(collation), _) => collation.key_of_json(&serde_json::Value::from(value).to_string())?,
+            };
+            encode::append(&key, &mut begin);
+            keys.extend(self.is_primary_key().then_some(key));
+        }
+        Some((encode::beginning_with(begin), record_key(&keys)))
     }
 
     /// Whether a primary key needs no entry for the row with this displayed key and these fields.

@@ -61,21 +61,21 @@ impl Table {
     /// returns `None` after an error, which an ordinary search then reports.
     pub(crate) fn search_cached(
         &self,
-        index: &model::Index,
-        lookup: &Lookup,
+        kind: &IndexKind,
+        ranges: &[Range<Vec<u8>>],
         keys: &[Vec<u8>],
         budget: &mut ReadBudget,
     ) -> Option<Vec<Row>> {
         self.is_nearly_applied().then(|| self.apply_committed())?.ok()?;
-        let (kind, start, mut found) = (IndexKind::for_index_fields(index), self.applied_offset(), Vec::new());
+        let (start, mut found) = (self.applied_offset(), Vec::new());
         let mut add = |hash| match found.contains(&hash) {
             true => Some(()),
             false => budget.admits(self, hash).then(|| found.push(hash)),
         };
         self.own_hashes(keys).try_for_each(&mut add)?;
-        for range in std::iter::once(catch_all_range()).chain(lookup.ranges.iter().cloned()) {
+        for range in std::iter::once(catch_all_range()).chain(ranges.iter().cloned()) {
             let mut rest = Some(range);
-            let entries = self.read_index_entries(&kind, &mut rest, false).ok();
+            let entries = self.read_index_entries(kind, &mut rest, false).ok();
             entries
                 .filter(|_| rest.is_none())?
                 .into_iter()
