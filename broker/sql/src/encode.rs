@@ -1,9 +1,10 @@
 //! Encodes result rows as JSON, or as PostgreSQL `DataRow` messages in text or binary format.
 
+use std::borrow::Cow;
 use std::io::Write;
 
 use bytes::BufMut;
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::datatypes::{DataType, Int64Type};
 use datafusion::execution::memory_pool::MemoryReservation;
 use values::{Session, Type, Value};
@@ -26,6 +27,51 @@ pub(crate) fn is_binary(formats: &[bool], index: usize) -> bool {
     formats.get(index).or(formats.first()) == Some(&true)
 }
 
+/// One value of a result: a [`Value`], or an array and a row in it.
+pub(crate) trait Cell {
+    fn is_null(&self) -> bool;
+    fn value(&self, of: Type) -> Result<Cow<'_, Value>>;
+    /// `None` unless the value is stored as text.
+    fn as_text(&self) -> Option<&str>;
+    fn integer(&self) -> i64;
+}
+
+impl Cell for (&ArrayRef, usize) {
+    fn is_null(&self) -> bool {
+        self.0.is_null(self.1)
+    }
+
+    fn value(&self, of: Type) -> Result<Cow<'_, Value>> {
+        arrays::get(self.0, of, self.1).map(Cow::Owned)
+    }
+
+    fn as_text(&self) -> Option<&str> {
+        matches!(self.0.data_type(), DataType::Utf8).then(|| self.0.as_string::<i32>().value(self.1))
+    }
+
+    fn integer(&self) -> i64 {
+        self.0.as_primitive::<Int64Type>().value(self.1)
+    }
+}
+
+impl Cell for &Value {
+    fn is_null(&self) -> bool {
+        Value::is_null(self)
+    }
+
+    fn value(&self, _: Type) -> Result<Cow<'_, Value>> {
+        Ok(Cow::Borrowed(*self))
+    }
+
+    fn as_text(&self) -> Option<&str> {
+        matches!(self, Value::Text(_)).then(|| self.text())
+    }
+
+    fn integer(&self) -> i64 {
+        self.int()
+    }
+}
+
 /// Writes the rows of one result.
 pub(crate) struct Encoder<'a> {
     pub(crate) types: &'a [Type],
@@ -37,8 +83,7 @@ impl Encoder<'_> {
     /// Encodes one row. Reserves memory for `out` after each value, because many columns can share one long value.
     pub(crate) fn write(
         &self,
-        batch: &RecordBatch,
-        row: usize,
+        row: impl Iterator<Item = impl Cell>,
         out: &mut Vec<u8>,
         memory: &MemoryReservation,
     ) -> Result<()> {
@@ -46,12 +91,12 @@ impl Encoder<'_> {
             true => memory.try_resize(out.capacity()),
             false => Ok(()),
         };
-        let columns = batch.columns().iter().zip(self.types).enumerate();
+        let columns = row.zip(self.types).enumerate();
         let RowFormat::Postgres(formats) = self.format else {
             out.extend_from_slice(b",[");
-            for (index, (array, of)) in columns {
+            for (index, (cell, of)) in columns {
                 out.extend((index > 0).then_some(b','));
-                self.write_json_value(array, *of, row, out)?;
+                self.write_json_value(&cell, *of, out)?;
                 reserve(out)?;
             }
             out.push(b']');
@@ -60,18 +105,13 @@ impl Encoder<'_> {
         out.push(b'D');
         length_prefixed(out, 4, |out| {
             out.put_u16(self.types.len() as u16);
-            for (index, (array, of)) in columns {
-                match (array.is_null(row), is_binary(formats, index)) {
+            for (index, (cell, of)) in columns {
+                match (cell.is_null(), is_binary(formats, index)) {
                     (true, _) => out.put_i32(-1),
                     (false, true) => length_prefixed(out, 0, |out| {
-                        Ok(values::to_binary(
-                            *of,
-                            &arrays::get(array, *of, row)?,
-                            self.session,
-                            out,
-                        )?)
+                        Ok(values::to_binary(*of, &*cell.value(*of)?, self.session, out)?)
                     })?,
-                    (false, false) => length_prefixed(out, 0, |out| self.write_text_value(array, *of, row, out))?,
+                    (false, false) => length_prefixed(out, 0, |out| self.write_text_value(&cell, *of, out))?,
                 }
                 reserve(out)?;
             }
@@ -79,18 +119,18 @@ impl Encoder<'_> {
         })
     }
 
-    fn write_text_value(&self, array: &ArrayRef, of: Type, row: usize, out: &mut Vec<u8>) -> Result<()> {
-        match array.data_type() {
-            DataType::Utf8 if of != Type::Char => out.extend_from_slice(array.as_string::<i32>().value(row).as_bytes()),
-            _ if of.is_integer() => write!(out, "{}", array.as_primitive::<Int64Type>().value(row))?,
-            _ => out.extend_from_slice(values::to_text(of, &arrays::get(array, of, row)?, self.session)?.as_bytes()),
+    fn write_text_value(&self, cell: &impl Cell, of: Type, out: &mut Vec<u8>) -> Result<()> {
+        match cell.as_text() {
+            Some(text) if of != Type::Char => out.extend_from_slice(text.as_bytes()),
+            _ if of.is_integer() => write!(out, "{}", cell.integer())?,
+            _ => out.extend_from_slice(values::to_text(of, &*cell.value(of)?, self.session)?.as_bytes()),
         }
         Ok(())
     }
 
     /// Writes finite numbers and booleans as native JSON values, and other types as strings.
-    fn write_json_value(&self, array: &ArrayRef, of: Type, row: usize, out: &mut Vec<u8>) -> Result<()> {
-        let text = match arrays::get(array, of, row)? {
+    fn write_json_value(&self, cell: &impl Cell, of: Type, out: &mut Vec<u8>) -> Result<()> {
+        let text = match cell.value(of)?.into_owned() {
             Value::Null => return Ok(write!(out, "null")?),
             Value::Bool(truth) => return Ok(write!(out, "{truth}")?),
             Value::Text(text) if of != Type::Char => text,

@@ -3,7 +3,7 @@
 //! Invariant: a query stops when it times out or its handle is dropped, and a panic fails only that query. Until then
 //! it holds its concurrency permit, and owns all memory that grows with the data.
 
-use std::panic::AssertUnwindSafe;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,13 +20,14 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::cancellation::Cancellation;
 use crate::encode::RowFormat;
-use crate::execute::{INITIAL_COPY_BATCH_ROWS, SpillSpace};
+use crate::execute::{self, SpillSpace};
 use crate::job::{Job, JobOutput, ResultHeader, Rows};
-use crate::lookup::LookupSlot;
+use crate::lookup::{Lookup, LookupSlot};
+use crate::plan::new_runtime;
 use crate::postgres::Sessions;
 use crate::read::SchemaCache;
 use crate::settings::Settings;
-use crate::statement::{Query, Statement};
+use crate::statement::{Parameter, Query, Statement};
 use crate::{Error, Fault, Result, Source};
 
 /// The stack size of a query thread. It is only virtual memory: even the deepest accepted query touches just a part.
@@ -147,19 +148,12 @@ impl Engine {
         // The header, one chunk and the end marker fit, so a small query releases its permit without waiting for the
         // client.
         let (sender, outputs) = mpsc::channel(3);
-        let cancellation = Cancellation::default();
         let job = Job {
-            shared,
-            source,
-            settings: Arc::new(settings),
-            query,
             format: row_format,
-            spill_space: Default::default(),
-            cancellation: cancellation.clone(),
-            copy_batch_rows: Arc::new(INITIAL_COPY_BATCH_ROWS.into()),
             slot,
-            is_generic: false,
+            ..Job::new(shared, source, Arc::new(settings), query)
         };
+        let cancellation = job.cancellation.clone();
         let mut running = RunningQuery {
             outputs,
             tasks: Vec::new(),
@@ -244,6 +238,41 @@ impl Drop for Engine {
     }
 }
 
+/// Runs the point reads of one session, for as long as its settings stay the same. They never wait, so they need no timeout.
+pub(crate) struct PointRunner {
+    pub(crate) settings: Arc<Settings>,
+    shared: Arc<EngineState>,
+    runtime: Arc<execute::Runtime>,
+}
+
+impl PointRunner {
+    /// A runtime is built from a job, but the interpreter does not use that job's `query`.
+    pub(crate) fn new(engine: &Engine, source: Arc<dyn Source>, settings: Arc<Settings>, query: Query) -> Result<Self> {
+        let job = Job::new(engine.started()?.1, source, settings, query);
+        Ok(PointRunner {
+            runtime: new_runtime(&job).0,
+            settings: job.settings,
+            shared: job.shared,
+        })
+    }
+
+    /// Returns `None` if the query must be [started](Engine::start) instead. `now` is the start of the transaction.
+    pub(crate) fn run(
+        &mut self,
+        lookup: &Lookup,
+        parameters: &[Parameter],
+        format: &RowFormat,
+        now: i64,
+    ) -> Result<Option<Rows>> {
+        let (Ok(_permit), Some(runtime)) = (self.shared.permits.try_acquire(), Arc::get_mut(&mut self.runtime)) else {
+            return Ok(None);
+        };
+        runtime.session.now = now;
+        let run = AssertUnwindSafe(|| lookup.run_at_once(parameters, &self.runtime, format));
+        catch_unwind(run).map_err(|_| internal_error())?
+    }
+}
+
 /// The handle of a running query. Dropping it cancels the query.
 pub(crate) struct RunningQuery {
     outputs: mpsc::Receiver<JobOutput>,
@@ -256,7 +285,7 @@ pub(crate) struct RunningQuery {
 
 impl RunningQuery {
     /// Waits for the result's column descriptions. Must be called before [`Self::rows`].
-    pub(crate) async fn header(&mut self) -> Result<ResultHeader> {
+    pub(crate) async fn header(&mut self) -> Result<Arc<ResultHeader>> {
         match self.next().await? {
             JobOutput::ResultHeader(header) => Ok(header),
             JobOutput::End(Err(error)) => Err(error),

@@ -17,9 +17,9 @@ use values::Type;
 
 use crate::bind::{BoundQuery, Dialect, is_int4_overflow};
 use crate::cancellation::Cancellation;
-use crate::encode::{Encoder, RowFormat};
+use crate::encode::{Cell, Encoder, RowFormat};
 use crate::engine::EngineState;
-use crate::execute::{Runtime, SpillSpace};
+use crate::execute::{INITIAL_COPY_BATCH_ROWS, Runtime, SpillSpace};
 use crate::lookup::{Lookup, LookupSlot};
 use crate::plan::{new_runtime, prepare};
 use crate::settings::Settings;
@@ -29,6 +29,8 @@ use crate::{Error, Fault, Result, Source};
 /// The query can restart until it has produced this much output.
 const FIRST_CHUNK_BYTES: usize = 4 << 20;
 const CHUNK_BYTES: usize = 256 << 10;
+/// Saves a small result from growing its buffer several times.
+const INITIAL_CHUNK_BYTES: usize = 256;
 /// Each column that has to be widened can take one.
 const MAX_ATTEMPTS: usize = 256;
 
@@ -54,13 +56,13 @@ pub(crate) struct Job {
 
 /// The messages that a job sends, in this order.
 pub(crate) enum JobOutput {
-    ResultHeader(ResultHeader),
+    ResultHeader(Arc<ResultHeader>),
     Rows(Rows),
     End(Result<()>),
 }
 
 /// The columns of a result.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug)]
 pub(crate) struct ResultHeader {
     pub(crate) names: Vec<String>,
     pub(crate) types: Vec<Type>,
@@ -78,10 +80,31 @@ pub(crate) struct Rows {
 }
 
 impl Job {
+    /// A job that only describes its query.
+    pub(crate) fn new(
+        shared: Arc<EngineState>,
+        source: Arc<dyn Source>,
+        settings: Arc<Settings>,
+        query: Query,
+    ) -> Self {
+        Job {
+            shared,
+            source,
+            settings,
+            query,
+            format: None,
+            spill_space: OnceLock::new(),
+            cancellation: Cancellation::default(),
+            copy_batch_rows: Arc::new(INITIAL_COPY_BATCH_ROWS.into()),
+            slot: None,
+            is_generic: false,
+        }
+    }
+
     pub(crate) async fn run(&self, outputs: &mpsc::Sender<JobOutput>) -> Result<()> {
         let Some(format) = &self.format else {
             let header = ResultHeader::new(&prepare(self, Dialect::Postgres).await?.0, self.query.mode);
-            return send(outputs, JobOutput::ResultHeader(header)).await;
+            return send(outputs, JobOutput::ResultHeader(header.into())).await;
         };
         if let Some((header, rows)) = self.run_kept_lookup().await? {
             send(outputs, JobOutput::ResultHeader(header)).await?;
@@ -110,7 +133,7 @@ impl Job {
     }
 
     /// Runs the lookup that an earlier execution has kept. It stays in its slot only if it answers the query.
-    pub(crate) async fn run_kept_lookup(&self) -> Result<Option<(ResultHeader, Rows)>> {
+    pub(crate) async fn run_kept_lookup(&self) -> Result<Option<(Arc<ResultHeader>, Rows)>> {
         let (Some(slot), Some(format)) = (&self.slot, &self.format) else {
             return Ok(None);
         };
@@ -121,30 +144,24 @@ impl Job {
             return Ok(None);
         }
         let (runtime, _) = new_runtime(self);
-        let batch = match lookup.run(&self.query.parameters, &runtime).await {
-            Ok(Some(batch)) => batch,
+        let rows = match lookup.run(&self.query.parameters, &runtime, format).await {
+            Ok(Some(rows)) => rows,
             Err(error) if error.fault != Fault::Changed => return Err(error),
             Ok(None) | Err(_) => return Ok(None),
         };
-        let (header, mut rows) = (lookup.header.clone(), self.new_chunk());
-        let encoder = Encoder {
-            types: &header.types,
-            format,
-            session: &runtime.session,
-        };
-        (0..batch.num_rows()).try_for_each(|row| rows.push(&encoder, &batch, row))?;
+        let header = lookup.header.clone();
         *slot.lock() = Some(lookup);
         Ok(Some((header, rows)))
     }
 
     /// Answers the query if it is a lookup, and keeps it for the next execution.
-    async fn run_lookup(&self, bound: &BoundQuery, runtime: &Arc<Runtime>) -> Result<Option<RecordBatch>> {
+    async fn run_lookup(&self, bound: &BoundQuery, runtime: &Arc<Runtime>, format: &RowFormat) -> Result<Option<Rows>> {
         let Some(lookup) = Lookup::new(bound) else {
             return Ok(None);
         };
-        let batch = lookup.run(&[], runtime).await?;
+        let rows = lookup.run(&[], runtime, format).await?;
         // `has_column_privilege` needs what `prepare` loads.
-        if let (Some(_), Some(slot)) = (&batch, &self.slot)
+        if let (Some(_), Some(slot)) = (&rows, &self.slot)
             && !self.query.has_word("has_column_privilege")
         {
             let job = Job {
@@ -156,7 +173,7 @@ impl Job {
                 .and_then(|(generic, _)| Lookup::reusable(generic, bound))
                 .map(Arc::new);
         }
-        Ok(batch)
+        Ok(rows)
     }
 
     async fn run_attempt(
@@ -167,10 +184,16 @@ impl Job {
         header_sent: &mut bool,
     ) -> Result<()> {
         let (bound, runtime) = prepare(self, dialect).await?;
-        let mut header = ResultHeader::new(&bound, self.query.mode);
-        let (types, mut batches) = (header.types.clone(), self.execute(&bound, &runtime).await?);
+        let header = Arc::new(ResultHeader::new(&bound, self.query.mode));
+        if self.query.mode == QueryMode::Rows
+            && let Some(rows) = self.run_lookup(&bound, &runtime, format).await?
+        {
+            send(outputs, JobOutput::ResultHeader(header)).await?;
+            return send(outputs, JobOutput::Rows(rows)).await;
+        }
+        let mut batches = self.execute(&bound, &runtime).await?;
         let encoder = Encoder {
-            types: &types,
+            types: &header.types,
             format,
             session: &runtime.session,
         };
@@ -178,10 +201,10 @@ impl Job {
         while let Some(batch) = batches.try_next().await? {
             for row in 0..batch.num_rows() {
                 self.cancellation.check()?;
-                rows.push(&encoder, &batch, row)?;
+                rows.push(&encoder, batch.columns().iter().map(|array| (array, row)))?;
                 if rows.bytes.len() >= if *header_sent { CHUNK_BYTES } else { FIRST_CHUNK_BYTES } {
                     if !mem::replace(header_sent, true) {
-                        send(outputs, JobOutput::ResultHeader(mem::take(&mut header))).await?;
+                        send(outputs, JobOutput::ResultHeader(header.clone())).await?;
                     }
                     send(outputs, JobOutput::Rows(mem::replace(&mut rows, self.new_chunk()))).await?;
                 }
@@ -198,11 +221,6 @@ impl Job {
         bound: &BoundQuery,
         runtime: &Arc<Runtime>,
     ) -> Result<BoxStream<'static, Result<RecordBatch>>> {
-        if self.query.mode == QueryMode::Rows
-            && let Some(batch) = self.run_lookup(bound, runtime).await?
-        {
-            return Ok(stream::iter([Ok(batch)]).boxed());
-        }
         let plan = runtime.plan(&bound.relation).await?;
         let texts = match self.query.mode {
             QueryMode::Rows => return Ok(runtime.execute(plan)?.map_err(Error::from).boxed()),
@@ -238,17 +256,21 @@ impl Job {
     }
 
     fn new_chunk(&self) -> Rows {
-        Rows {
-            bytes: Vec::new(),
-            ends: Vec::new(),
-            memory: MemoryConsumer::new("Answer").register(&self.shared.environment.memory_pool),
-        }
+        Rows::new(MemoryConsumer::new("Answer").register(&self.shared.environment.memory_pool))
     }
 }
 
 impl Rows {
-    fn push(&mut self, encoder: &Encoder<'_>, batch: &RecordBatch, row: usize) -> Result<()> {
-        encoder.write(batch, row, &mut self.bytes, &self.memory)?;
+    pub(crate) fn new(memory: MemoryReservation) -> Self {
+        Rows {
+            bytes: Vec::with_capacity(INITIAL_CHUNK_BYTES),
+            ends: Vec::new(),
+            memory,
+        }
+    }
+
+    pub(crate) fn push(&mut self, encoder: &Encoder<'_>, row: impl Iterator<Item = impl Cell>) -> Result<()> {
+        encoder.write(row, &mut self.bytes, &self.memory)?;
         self.ends.push(self.bytes.len());
         Ok(())
     }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use model::columns::Columns;
-use model::{Condition, Find, Index};
+use model::{Condition, Find, Index, Value};
 
 use crate::{Result, json};
 
@@ -62,6 +62,17 @@ pub trait Source: Send + Sync + 'static {
         self.read(table, Wanted::Rows(find)).await
     }
 
+    /// Prepares repeated reads of a table with these declared columns, by key or else by `index`, which is bound to their types.
+    #[doc(hidden)]
+    fn point_reader(
+        self: Arc<Self>,
+        _table: &Topic,
+        _columns: Option<Arc<Columns>>,
+        _index: Option<Index>,
+    ) -> Option<Box<dyn PointReader>> {
+        None
+    }
+
     /// The columns in the topic's settings. [`Source::read`] must compare and sort by their types.
     #[doc(hidden)]
     fn declared_columns(&self, _topic: &Topic) -> Option<Arc<Columns>> {
@@ -86,6 +97,16 @@ pub trait Source: Send + Sync + 'static {
     async fn version(&self, _table: &Topic) -> Option<u64> {
         None
     }
+}
+
+/// Reads a few rows without waiting. Returns `None` if it cannot, or if the table or its declared columns have changed.
+/// [`Source::may_read`] is called before each read.
+pub trait PointReader: Send {
+    /// The row with this key, if there is one.
+    fn get(&mut self, key: &[u8]) -> Option<Vec<Record>>;
+
+    /// All rows whose first indexed fields have these values, and possibly others.
+    fn candidates(&mut self, values: &[Value]) -> Option<Vec<Record>>;
 }
 
 /// A stream of records, in chunks of at most a few megabytes.
@@ -144,6 +165,16 @@ pub struct Topic {
     pub has_json_rows: bool,
     /// The secondary indexes, if the topic is a table.
     pub indexes: Vec<Index>,
+}
+
+impl Topic {
+    /// Whether both describe one table, and a plan for one is valid for the other.
+    #[doc(hidden)]
+    pub fn is_same_table(&self, other: &Topic) -> bool {
+        self.is_table
+            && other.is_table
+            && (self.id, self.has_json_rows, &self.indexes) == (other.id, other.has_json_rows, &other.indexes)
+    }
 }
 
 /// A position in a partition.

@@ -14,7 +14,7 @@ use storage::disk::SimulatedDisk;
 
 use super::fixture::{TOPIC, TestHost};
 use super::run_seeds;
-use crate::{Tables, Topic, UniqueState, Values};
+use crate::{PointReader, Tables, Topic, UniqueState, Values};
 
 /// Each declaration, and the seconds that the integer 1000 means in `at`.
 const DECLARATIONS: [(&str, Option<i64>); 3] = [
@@ -131,6 +131,20 @@ impl Broker {
         }))
     }
 
+    /// A point read must answer whenever a planned read from memory does, and include its rows.
+    fn check_point_read(&self, index: &model::Index, value: model::Value) {
+        let condition = model::Condition::test(index.fields()[0].clone(), model::Test::Eq(value.clone()));
+        let Some(expected) = self.run(self.topic.cached_matches(&Find::all(condition))) else {
+            return;
+        };
+        let reader = PointReader::open(&self.tables, TOPIC, Some(index)).unwrap();
+        let found = reader.candidates(&[value]).unwrap();
+        for row in expected {
+            assert!(found.contains(&row), "{index} misses {row:?}");
+            assert_eq!(reader.get(&row.key), Some(vec![row]));
+        }
+    }
+
     /// Pages through a query in the order of `at`, and counts the remaining rows before each page.
     fn check(&self, condition: &str, mut expected: &[&String], plan: &str) {
         let shape = || AsStored::new(Values::Json, KeyFields::default());
@@ -218,6 +232,21 @@ fn run(seed: u64, _: bool) -> u64 {
             &sorted,
             unit.map_or("no index", |_| "primary key"),
         );
+        let columns = broker.topic.columns().unwrap_or_default();
+        if let Some(index) = model::Index::primary_key(&columns) {
+            let is_bigint = unit == Some(1);
+            broker.check_point_read(
+                &index,
+                if is_bigint {
+                    i64::from(id).into()
+                } else {
+                    id.to_string().into()
+                },
+            );
+        }
+        for index in broker.topic.indexes() {
+            broker.check_point_read(&index.typed(&columns), format!("1970-01-01T01:00:0{id}+01").into());
+        }
         matches += (later.len() + sorted.len()) as u64;
     }
     matches

@@ -5,6 +5,8 @@ mod engine;
 #[cfg(not(feature = "sql"))]
 mod not_built;
 #[cfg(feature = "sql")]
+mod point;
+#[cfg(feature = "sql")]
 mod rows;
 #[cfg(feature = "sql")]
 mod schema_decoder;

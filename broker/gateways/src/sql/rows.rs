@@ -145,6 +145,6 @@ fn chunk_to_records(chunk: Chunk) -> Result<Records, ApiError> {
     records.collect()
 }
 
-fn row_to_record(row: KvRow) -> Record {
+pub(super) fn row_to_record(row: KvRow) -> Record {
     Record::row(row.key, row.value)
 }

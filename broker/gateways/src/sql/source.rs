@@ -1,6 +1,6 @@
 //! The topics as the SQL engine sees them for one caller.
 //!
-//! Invariant: all data passes through [`CallerCatalog::authorized`], and only while the caller may read the topic.
+//! Invariant: every stream passes through [`CallerCatalog::authorized`], and yields data only while the caller may read the topic.
 
 use std::fmt::Display;
 use std::ops::Range;
@@ -12,11 +12,11 @@ use bytes::Bytes;
 use client::admin::OffsetSpec;
 use client::consume::{Consumer, FetchOptions, Position};
 use futures_util::{StreamExt, stream};
-use model::Find;
 use model::columns::Columns;
+use model::{Find, Index};
 use node::metadata::decide::says_table;
 use node::metadata::image::{self, Image, ResourceType};
-use sql::{At, Chunks, Error, Fault, Record, Records, Result, Source, Topic, Wanted};
+use sql::{At, Chunks, Error, Fault, PointReader, Record, Records, Result, Source, Topic, Wanted};
 use table_api::{Operation, Reply, Request, Search, Table};
 use tables::{Route, Schemas};
 use tokio::runtime::Handle;
@@ -27,6 +27,7 @@ use weir_network::internal_client::InternalClient;
 use weir_network::quotas::ByteThrottle;
 use weir_registry::Registry;
 
+use super::point::LocalReader;
 use super::rows::{self, ScanState};
 use super::schema_decoder::SchemaDecoder;
 use crate::TableAuthorizer;
@@ -48,8 +49,8 @@ pub(super) struct Catalog {
 
 /// The catalog, filtered by one caller's ACLs.
 pub(super) struct CallerCatalog {
-    catalog: Catalog,
-    caller: Caller,
+    pub(super) catalog: Catalog,
+    pub(super) caller: Caller,
     /// Set for PostgreSQL connections, which are throttled before each query.
     throttle: Option<(Arc<ByteThrottle>, Arc<Control>)>,
     kafka: OnceCell<Arc<client::Cluster>>,
@@ -65,14 +66,14 @@ impl CallerCatalog {
         }
     }
 
-    fn may_describe(&self, name: &str) -> bool {
+    pub(super) fn may_describe(&self, name: &str) -> bool {
         self.catalog
             .service
             .authorizer
             .allows(&self.caller, Permission::Describe, name)
     }
 
-    fn describe(&self, image: &Image, topic: &image::Topic) -> Topic {
+    pub(super) fn describe(&self, image: &Image, topic: &image::Topic) -> Topic {
         let is_table = says_table(image.overrides(ResourceType::Topic, &topic.name));
         let layout = tables::Layout::of(image, &topic.name);
         Topic {
@@ -216,6 +217,24 @@ impl Source for CallerCatalog {
 
     async fn read_keys(&self, table: &Topic, keys: Vec<Bytes>) -> Result<Chunks> {
         Ok(self.read_rows(table, ScanState::Keys(keys)))
+    }
+
+    fn point_reader(
+        self: Arc<Self>,
+        table: &Topic,
+        columns: Option<Arc<Columns>>,
+        index: Option<Index>,
+    ) -> Option<Box<dyn PointReader>> {
+        if self.catalog.service.tables.is_clustered() {
+            return None;
+        }
+        Some(Box::new(LocalReader {
+            source: self,
+            table: table.clone(),
+            columns,
+            index,
+            open: None,
+        }))
     }
 
     fn declared_columns(&self, topic: &Topic) -> Option<Arc<Columns>> {

@@ -205,7 +205,7 @@ impl Runtime {
     }
 
     /// Returns an empty reservation in the shared query memory pool.
-    pub(super) fn reservation(&self) -> MemoryReservation {
+    pub(crate) fn reservation(&self) -> MemoryReservation {
         self.live_arrays.lock().retain(|(array, _)| array.strong_count() > 0);
         self.memory.new_empty()
     }

@@ -4,61 +4,60 @@
 //! fails, and the query is then planned as usual.
 //!
 //! [`shape`] recognizes a lookup, [`generic`] makes one independent of its parameters, [`cache`] keeps it for a session, and
-//! [`cost`] decides whether it may run on the connection's thread.
+//! [`cost`] decides whether it may run on the connection's thread. There, [`point`] reads without a job, a timer or a plan.
 
 mod cache;
 mod cost;
 mod generic;
+mod point;
 mod shape;
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
-use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::logical_expr::{Expr, ident};
 use values::Value;
 
 use crate::bind::BoundQuery;
+use crate::encode::{Encoder, RowFormat};
 use crate::execute::{Interpreter, Lowering, OuterColumnValues, Runtime, arrays};
-use crate::job::ResultHeader;
+use crate::job::{ResultHeader, Rows};
 use crate::statement::{Parameter, QueryMode};
 use crate::tree::InterpretedPlan;
 use crate::{Fault, Result};
 pub(crate) use cache::{LookupCache, LookupSlot};
 use generic::Variables;
+use point::PointAccess;
 use shape::TableRead;
 
 /// Limits on what a lookup reads.
 const MAX_ROWS: usize = 128;
 const MAX_READ_BYTES: usize = 128 << 10;
-/// The result is not counted as query memory until it is encoded.
+/// The result is sent as one chunk.
 const MAX_RESULT_BYTES: usize = 1 << 20;
 
 /// A bound query that the interpreter can answer.
 pub(crate) struct Lookup {
-    pub(crate) header: ResultHeader,
-    schema: SchemaRef,
+    pub(crate) header: Arc<ResultHeader>,
     plan: InterpretedPlan,
     /// `None` if the query selects only constants.
     read: Option<TableRead>,
     variables: Variables,
     is_cheap: bool,
+    point: Option<PointAccess>,
 }
 
 impl Lookup {
     /// Returns a lookup for one execution, if the query has the shape of one.
     pub(crate) fn new(bound: &BoundQuery) -> Option<Self> {
         let (plan, read) = shape::recognize(&bound.relation)?;
-        let header = ResultHeader::new(bound, QueryMode::Rows);
-        let fields = (header.types.iter()).map(|of| Field::new("", arrays::storage_type(*of), true));
         Some(Lookup {
-            schema: Arc::new(Schema::new(fields.collect::<Vec<_>>())),
-            header,
+            header: Arc::new(ResultHeader::new(bound, QueryMode::Rows)),
             plan,
             read,
             variables: Variables::default(),
             is_cheap: false,
+            point: None,
         })
     }
 
@@ -70,6 +69,7 @@ impl Lookup {
         Some(Lookup {
             variables,
             is_cheap: is_cheap && lookup.read.iter().all(cost::is_cheap_to_decode),
+            point: lookup.read.as_ref().and_then(PointAccess::choose),
             ..lookup
         })
     }
@@ -88,7 +88,12 @@ impl Lookup {
     }
 
     /// Returns the result, or `None` to decline.
-    pub(crate) async fn run(&self, parameters: &[Parameter], runtime: &Arc<Runtime>) -> Result<Option<RecordBatch>> {
+    pub(crate) async fn run(
+        &self,
+        parameters: &[Parameter],
+        runtime: &Arc<Runtime>,
+        format: &RowFormat,
+    ) -> Result<Option<Rows>> {
         let Ok(values) = self.variables.evaluate(parameters, runtime) else {
             return Ok(None);
         };
@@ -97,7 +102,30 @@ impl Lookup {
             None => Some(Vec::new()),
         };
         // An error here need not be the query's: DataFusion reorders conditions, and an overflow changes the dialect.
-        Ok(rows.and_then(|rows| self.interpret(&rows, &values, runtime).ok()))
+        Ok(rows.and_then(|rows| self.interpret(&rows, &values, runtime, format).ok()))
+    }
+
+    /// Whether [`Self::run_at_once`] may answer, and may run on a connection's thread.
+    pub(crate) fn is_point_read(&self, parameters: &[Parameter]) -> bool {
+        self.point.is_some() && self.is_cheap(parameters)
+    }
+
+    /// Like [`Self::is_current`] and [`Self::run`], but also declines if it would have to wait.
+    pub(crate) fn run_at_once(
+        &self,
+        parameters: &[Parameter],
+        runtime: &Arc<Runtime>,
+        format: &RowFormat,
+    ) -> Result<Option<Rows>> {
+        let (Some(read), Some(point)) = (&self.read, &self.point) else {
+            return Ok(None);
+        };
+        read.table.source.may_read(&read.table.topic.name, true)?;
+        let values = self.variables.evaluate(parameters, runtime).ok();
+        Ok(values.and_then(|values| {
+            self.interpret(&point.read(read, &values)?, &values, runtime, format)
+                .ok()
+        }))
     }
 
     fn interpret(
@@ -105,31 +133,32 @@ impl Lookup {
         scanned: &[Vec<Value>],
         parameters: &OuterColumnValues,
         runtime: &Arc<Runtime>,
-    ) -> Result<RecordBatch> {
-        let builders = (self.header.types.iter()).map(|of| arrays::Builder::new(*of, scanned.len()));
-        let (mut builders, mut rows, mut bytes) = (builders.collect::<Vec<_>>(), 0, 0);
+        format: &RowFormat,
+    ) -> Result<Rows> {
+        let encoder = Encoder {
+            types: &self.header.types,
+            format,
+            session: &runtime.session,
+        };
+        let (mut rows, mut bytes) = (Rows::new(runtime.reservation()), 0);
         let interpreter = Interpreter {
             runtime,
             parameters,
             scanned,
         };
         interpreter.run(&self.plan, &mut |row| {
-            assert_eq!(row.len(), builders.len(), "a lookup's row does not match its header");
-            rows += 1;
+            assert_eq!(
+                row.len(),
+                encoder.types.len(),
+                "a lookup's row does not match its header"
+            );
             bytes += row.iter().map(Value::size).sum::<usize>();
             if bytes > MAX_RESULT_BYTES {
                 return Err(Fault::TooLarge.because("the result is too large for a lookup"));
             }
-            builders.iter_mut().zip(row).for_each(|(to, value)| to.push(value));
-            Ok(true)
+            rows.push(&encoder, row.iter()).map(|()| true)
         })?;
-        let columns = builders.into_iter().map(arrays::Builder::finish).collect();
-        let options = RecordBatchOptions::new().with_row_count(Some(rows));
-        Ok(RecordBatch::try_new_with_options(
-            self.schema.clone(),
-            columns,
-            &options,
-        )?)
+        Ok(rows)
     }
 }
 

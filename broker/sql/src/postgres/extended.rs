@@ -136,7 +136,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
             result: None,
             bytes,
         };
-        self.portals.insert(name, portal);
+        self.portals.insert(name, Box::new(portal));
         self.conn.write(BindComplete::new());
         Ok(())
     }
@@ -148,11 +148,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
             let prepared = self.prepared.get_mut(&name).ok_or_else(|| missing_statement(&name))?;
             prepared.described = header.as_ref().map(|header| header.types.clone());
             self.conn.write(ParameterDescription::new(prepared.oids.clone()));
-            self.describe_rows(header.as_ref(), &[]);
+            self.describe_rows(header.as_deref(), &[]);
             return Ok(());
         }
         let mut portal = self.take_portal(&name).await?;
-        let header = portal.result.as_ref().map(|result| &result.header);
+        let header = portal.result.as_ref().map(|result| &*result.header);
         self.describe_rows(header, &portal.formats);
         portal.described = header.map(|header| header.types.clone());
         if let Some(prepared) = self.prepared.get_mut(&portal.prepared) {
@@ -196,12 +196,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
     }
 
     /// Removes a portal from the session and starts its query. The caller reinserts the portal unless it fails.
-    async fn take_portal(&mut self, name: &str) -> Result<Portal> {
+    async fn take_portal(&mut self, name: &str) -> Result<Box<Portal>> {
         let mut portal = self.portals.remove(name).ok_or_else(|| missing_portal(name))?;
         if let (Some(Statement::Query(query)), None) = (&portal.statement, &portal.result) {
             let format = RowFormat::Postgres(portal.formats.clone());
             let slot = self.lookups.slot(&portal.text, &query.parameters);
-            let result = self.start_query(query.clone(), Some(format), slot).await?;
+            let result = self.start_query(query, Some(format), slot).await?;
             check_formats(&portal.formats, result.header.types.len(), "columns")?;
             portal.result = Some(result);
         }
@@ -209,7 +209,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
     }
 
     /// Infers a statement's unspecified parameter types, and returns its result header.
-    async fn infer_types(&mut self, name: &str) -> Result<Option<ResultHeader>> {
+    async fn infer_types(&mut self, name: &str) -> Result<Option<Arc<ResultHeader>>> {
         let prepared = self.prepared.get(name).ok_or_else(|| missing_statement(name))?;
         let Some(Statement::Query(query)) = &prepared.statement else {
             return Ok(None);
@@ -221,7 +221,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
             is_unbound: true,
         };
         let query = query.with_parameters(prepared.oids.iter().map(unbound).collect())?;
-        let header = self.start_query(query, None, None).await?.header;
+        let header = self.start_query(&query, None, None).await?.header;
         let oids = self.prepared.get_mut(name).into_iter().flat_map(|it| &mut it.oids);
         for (index, oid) in oids.enumerate().filter(|(_, oid)| **oid == 0) {
             *oid = header.parameters.get(index).unwrap_or(&Type::Text).oid();

@@ -1,8 +1,10 @@
 //! A client's session: its messages, and the queries that it runs.
 
 use std::collections::HashMap;
-use std::pin::pin;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -12,25 +14,30 @@ use pgwire::messages::response::{EmptyQueryResponse, ReadyForQuery};
 use pgwire::messages::startup::{Authentication, BackendKeyData, ParameterStatus, SecretKey};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
+use tokio::time::{Instant, Sleep, sleep};
 
 use super::Key;
 use super::extended::{Portal, Prepared};
 use super::transaction::{Status, Transaction};
 use super::wire::{Connection, Frame, replace_nul};
 use crate::encode::RowFormat;
-use crate::engine::RunningQuery;
+use crate::engine::{PointRunner, RunningQuery};
 use crate::job::{ResultHeader, Rows};
-use crate::lookup::{LookupCache, LookupSlot};
+use crate::lookup::{Lookup, LookupCache, LookupSlot};
 use crate::plan::now;
 use crate::settings::{Change, Settings};
 use crate::statement::{Query, Statement};
 use crate::{Engine, Error, Fault, Result, Source};
 
+/// Stands in for no timeout, and can be added to any instant.
+const FOREVER: Duration = Duration::from_secs(30 * 365 * 86_400);
+
 pub(super) struct Session<'e, S> {
     pub(super) conn: Connection<S>,
     pub(super) prepared: HashMap<String, Prepared>,
-    pub(super) portals: HashMap<String, Portal>,
+    pub(super) portals: HashMap<String, Box<Portal>>,
     pub(super) lookups: LookupCache,
+    point_runner: Option<PointRunner>,
     engine: &'e Engine,
     source: Arc<dyn Source>,
     cancelled: watch::Receiver<()>,
@@ -41,13 +48,15 @@ pub(super) struct Session<'e, S> {
 
 /// A result whose rows are being sent to the client.
 pub(super) struct ResultCursor {
-    pub(super) header: ResultHeader,
-    running: RunningQuery,
+    pub(super) header: Arc<ResultHeader>,
+    /// `None` if `pending` was the whole result.
+    running: Option<RunningQuery>,
     /// The current chunk, and how many of its rows have been sent.
     pending: Option<(Rows, usize)>,
+    has_warned: bool,
     has_ended: bool,
     tag: Option<&'static str>,
-    config_changes: Arc<Mutex<Vec<Change>>>,
+    config_changes: Option<Arc<Mutex<Vec<Change>>>>,
 }
 
 impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
@@ -63,6 +72,7 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
             prepared: HashMap::new(),
             portals: HashMap::new(),
             lookups: LookupCache::default(),
+            point_runner: None,
             engine,
             source,
             cancelled,
@@ -81,10 +91,9 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
         self.ready_for_query();
         // After an error, skip all messages until the next Sync.
         let mut has_failed = false;
+        let mut timer = pin!(sleep(FOREVER));
         loop {
-            let (limit, idle_error) = self.idle_timeout(idle);
-            let read = tokio::time::timeout(limit, self.conn.read()).await;
-            let frame = read.map_err(|_| idle_error())??;
+            let frame = self.read_frame(idle, timer.as_mut()).await?;
             let tag = frame.tag();
             let result = match tag {
                 b'X' => return Ok(()),
@@ -108,6 +117,21 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
         }
     }
 
+    /// Postponing one timer is much cheaper than registering one for each message.
+    async fn read_frame(&mut self, idle: Option<Duration>, mut timer: Pin<&mut Sleep>) -> Result<Frame> {
+        let mut read = pin!(self.conn.read());
+        if let Poll::Ready(frame) = poll_fn(|context| Poll::Ready(read.as_mut().poll(context))).await {
+            return frame;
+        }
+        let (limit, idle_error) = Self::idle_timeout(&self.transaction, idle);
+        timer.as_mut().reset(Instant::now() + limit);
+        tokio::select! {
+            biased;
+            frame = read => frame,
+            () = timer => Err(idle_error()),
+        }
+    }
+
     async fn handle_message(&mut self, frame: Frame) -> Result<()> {
         let tag = frame.tag();
         match frame.decode()? {
@@ -123,13 +147,13 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
     }
 
     /// Returns the idle timeout and the error to report when it expires.
-    fn idle_timeout(&self, idle: Option<Duration>) -> (Duration, impl FnOnce() -> Error + use<S>) {
-        let (setting, code) = match self.transaction.status() {
+    fn idle_timeout(transaction: &Transaction, idle: Option<Duration>) -> (Duration, impl FnOnce() -> Error + use<S>) {
+        let (setting, code) = match transaction.status() {
             Status::Idle => ("idle_session_timeout", "57P05"),
             Status::Transaction | Status::Error => ("idle_in_transaction_session_timeout", "25P03"),
         };
-        let idle = idle.unwrap_or(Duration::MAX);
-        let (limit, setting, code) = match self.transaction.settings().duration(setting) {
+        let idle = idle.map_or(FOREVER, |it| it.min(FOREVER));
+        let (limit, setting, code) = match transaction.settings().duration(setting) {
             Some(requested) if requested < idle => (requested, setting, code),
             _ => (idle, "connections.max.idle.ms", "57014"),
         };
@@ -168,7 +192,7 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
             match statement {
                 Statement::Query(query) => {
                     let mut result = self
-                        .start_query(query, Some(RowFormat::Postgres(Vec::new())), None)
+                        .start_query(&query, Some(RowFormat::Postgres(Vec::new())), None)
                         .await?;
                     self.conn.write_row_description(&result.header, &[]);
                     self.send_rows(&mut result, usize::MAX).await?;
@@ -182,50 +206,75 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
     /// Starts a query, and waits until its columns are known.
     pub(super) async fn start_query(
         &mut self,
-        query: Query,
+        query: &Query,
         format: Option<RowFormat>,
         slot: Option<LookupSlot>,
     ) -> Result<ResultCursor> {
-        let mut settings = Settings::clone(self.transaction.settings());
-        settings.transaction_start = Some(self.transaction.start_statement(now())?);
-        settings.deferred = Arc::default();
-        let (tag, config_changes) = (query.tag, settings.deferred.clone());
+        let started = self.transaction.start_statement(now())?;
         // Ignore cancel requests that arrived before this query.
         self.cancelled.mark_unchanged();
-        let (engine, source) = (self.engine, self.source.clone());
-        let start = pin!(async move {
-            source.admit().await?;
-            let mut running = engine.start(source, settings, query, format, slot).await?;
-            Ok((running.header().await?, running))
+        run_until_cancelled(&mut self.conn, &mut self.cancelled, self.source.admit()).await?;
+        let kept = slot.as_ref().and_then(|slot| slot.lock().clone());
+        if let (Some(lookup), Some(format)) = (kept, &format)
+            && lookup.is_point_read(&query.parameters)
+            && let Some(rows) = self.run_point_read(&lookup, query, format, started)?
+        {
+            return Ok(ResultCursor {
+                pending: Some((rows, 0)),
+                ..ResultCursor::new(lookup.header.clone(), query)
+            });
+        }
+        let mut settings = Settings::clone(self.transaction.settings());
+        (settings.transaction_start, settings.deferred) = (Some(started), Arc::default());
+        let (engine, source, config_changes) = (self.engine, self.source.clone(), Some(settings.deferred.clone()));
+        // Boxed, to keep the future of each message small.
+        let start = Box::pin(async move {
+            let mut running = engine.start(source, settings, query.clone(), format, slot).await?;
+            Ok((running.header().await?, Some(running)))
         });
         let (header, running) = run_until_cancelled(&mut self.conn, &mut self.cancelled, start).await?;
         Ok(ResultCursor {
-            header,
             running,
-            pending: None,
-            has_ended: false,
-            tag,
             config_changes,
+            ..ResultCursor::new(header, query)
         })
+    }
+
+    fn run_point_read(&mut self, lookup: &Lookup, query: &Query, format: &RowFormat, now: i64) -> Result<Option<Rows>> {
+        let settings = self.transaction.settings();
+        let runner = match &mut self.point_runner {
+            Some(runner) if Arc::ptr_eq(&runner.settings, settings) => runner,
+            outdated => outdated.insert(PointRunner::new(
+                self.engine,
+                self.source.clone(),
+                settings.clone(),
+                query.clone(),
+            )?),
+        };
+        runner.run(lookup, &query.parameters, format, now)
     }
 
     /// Sends up to `max_rows` rows, followed by `PortalSuspended` or `CommandComplete`.
     pub(super) async fn send_rows(&mut self, result: &mut ResultCursor, max_rows: usize) -> Result<()> {
         self.transaction.start_statement(now())?;
-        for warning in result.header.warnings.drain(..) {
-            self.warn("01000", &warning);
+        if !std::mem::replace(&mut result.has_warned, true) {
+            result.header.warnings.iter().for_each(|it| self.warn("01000", it));
         }
         let mut count = 0;
         while count < max_rows && !result.has_ended {
             let Some((rows, from)) = result.pending.take() else {
-                let rows = run_until_cancelled(&mut self.conn, &mut self.cancelled, result.running.rows()).await?;
+                let rows = match &mut result.running {
+                    Some(running) => run_until_cancelled(&mut self.conn, &mut self.cancelled, running.rows()).await?,
+                    None => None,
+                };
                 result.has_ended = rows.is_none();
                 result.pending = rows.map(|rows| (rows, 0));
                 continue;
             };
             let to = rows.ends.len().min(from.saturating_add(max_rows - count));
             let [begin, end] = [from, to].map(|row| row.checked_sub(1).map_or(0, |before| rows.ends[before]));
-            self.write_rows(&rows.bytes[begin..end], &result.running).await?;
+            self.write_rows(&rows.bytes[begin..end], result.running.as_ref())
+                .await?;
             count += to - from;
             result.pending = (to < rows.ends.len()).then_some((rows, to));
         }
@@ -233,23 +282,41 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
             self.conn.write(PortalSuspended::new());
             return Ok(());
         }
-        let changes = std::mem::take(&mut *result.config_changes.lock());
-        changes.iter().try_for_each(|change| self.transaction.set(change))?;
+        if let Some(changes) = result.config_changes.take() {
+            changes
+                .lock()
+                .iter()
+                .try_for_each(|change| self.transaction.set(change))?;
+        }
         self.conn
             .write_command_complete(result.tag.unwrap_or(&format!("SELECT {count}")));
         Ok(())
     }
 
-    async fn write_rows(&mut self, rows: &[u8], running: &RunningQuery) -> Result<()> {
+    async fn write_rows(&mut self, rows: &[u8], running: Option<&RunningQuery>) -> Result<()> {
         let mut write = pin!(self.conn.write_encoded(rows));
         tokio::select! {
             biased;
             written = &mut write => written,
             // The client is not reading. Stop the query now, but finish the write, which may be inside a message.
             Ok(()) = self.cancelled.changed() => {
-                running.cancel();
+                running.into_iter().for_each(RunningQuery::cancel);
                 write.await.and(Err(cancel_error()))
             }
+        }
+    }
+}
+
+impl ResultCursor {
+    fn new(header: Arc<ResultHeader>, query: &Query) -> Self {
+        ResultCursor {
+            header,
+            running: None,
+            pending: None,
+            has_warned: false,
+            has_ended: false,
+            tag: query.tag,
+            config_changes: None,
         }
     }
 }
@@ -264,10 +331,12 @@ async fn run_until_cancelled<S: AsyncRead + AsyncWrite + Unpin, T>(
     cancelled: &mut watch::Receiver<()>,
     work: impl Future<Output = Result<T>>,
 ) -> Result<T> {
+    // Work that is ready at once need not register for a cancel request.
+    let is_cancelled = cancelled.has_changed().unwrap_or(false);
     tokio::select! {
         biased;
+        done = work, if !is_cancelled => done,
         Ok(()) = cancelled.changed() => Err(cancel_error()),
-        done = work => done,
         error = conn.closed() => Err(error),
     }
 }

@@ -2,9 +2,8 @@
 
 use std::future::pending;
 
-use bytes::BytesMut;
-use pgwire::messages::data::{FieldDescription, RowDescription};
-use pgwire::messages::response::{CommandComplete, ErrorResponse, NoticeResponse};
+use bytes::{BufMut, BytesMut};
+use pgwire::messages::response::{ErrorResponse, NoticeResponse};
 use pgwire::messages::{DecodeContext, Message, PgWireFrontendMessage, ProtocolVersion};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
@@ -106,7 +105,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     pub(super) fn write_command_complete(&mut self, tag: &str) {
-        self.write(CommandComplete::new(tag.to_owned()));
+        self.write_message(b'C', |out| put_string(out, tag));
     }
 
     pub(super) fn write_error(&mut self, severity: &str, error: &Error) {
@@ -118,21 +117,36 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     pub(super) fn write_row_description(&mut self, header: &ResultHeader, formats: &[bool]) {
-        let columns = header.names.iter().zip(&header.types).enumerate();
-        // Report no source table or column, and no type modifier.
-        let fields = columns.map(|(at, (name, of))| {
-            FieldDescription::new(
-                replace_nul(name),
-                0,
-                0,
-                of.oid(),
-                of.length(),
-                -1,
-                is_binary(formats, at).into(),
-            )
+        self.write_message(b'T', |out| {
+            out.put_u16(header.names.len() as u16);
+            for (at, (name, of)) in header.names.iter().zip(&header.types).enumerate() {
+                put_string(out, name);
+                // Report no source table or column, and no type modifier.
+                out.put_slice(&[0; 6]);
+                out.put_u32(of.oid());
+                out.put_i16(of.length());
+                out.put_i32(-1);
+                out.put_i16(is_binary(formats, at).into());
+            }
         });
-        self.write(RowDescription::new(fields.collect()));
     }
+
+    /// For the messages of every query, whose strings the codec would have to own.
+    fn write_message(&mut self, tag: u8, write_body: impl FnOnce(&mut BytesMut)) {
+        let at = self.output.len() + 1;
+        self.output.put_slice(&[tag, 0, 0, 0, 0]);
+        write_body(&mut self.output);
+        let length = (self.output.len() - at) as u32;
+        self.output[at..at + 4].copy_from_slice(&length.to_be_bytes());
+    }
+}
+
+fn put_string(out: &mut BytesMut, text: &str) {
+    match text.contains('\0') {
+        true => out.put_slice(replace_nul(text).as_bytes()),
+        false => out.put_slice(text.as_bytes()),
+    }
+    out.put_u8(0);
 }
 
 impl Frame {

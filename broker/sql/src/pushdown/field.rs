@@ -37,7 +37,7 @@ pub(super) struct Translation {
 }
 
 impl IndexField {
-    pub(super) fn new(table: &TopicTable, column: &Column, path: &FieldPath) -> Option<Self> {
+    pub(crate) fn new(table: &TopicTable, column: &Column, path: &FieldPath) -> Option<Self> {
         let RecordPart::Field(names, of) = &column.part else {
             return None;
         };
@@ -92,6 +92,15 @@ impl IndexField {
             tests: vec![test],
             is_exact,
         })
+    }
+
+    /// The operand of the one equality that finds all rows with this value, if there is one and it needs no probes.
+    pub(crate) fn only_operand(&self, value: &Value) -> Option<Operand> {
+        let mut found = self.equal_to_any(std::slice::from_ref(value), false)?;
+        match found.tests.pop()? {
+            Test::Eq(operand) if !found.needs_probes && !matches!(self.scalar, Scalar::Char(_)) => Some(operand),
+            _ => None,
+        }
     }
 
     fn equal_to_any(&self, values: &[Value], allows_list: bool) -> Option<Translation> {

@@ -24,6 +24,7 @@ use crate::json;
 use crate::read::{RecordPart, TopicTable};
 use predicate::Predicate;
 
+pub(crate) use field::IndexField;
 pub(crate) use index::{IndexScan, OrderedLimit};
 pub(crate) use join_keys::push_down_join_keys;
 pub(crate) use log::ScanBounds;

@@ -11,7 +11,7 @@ use model::json::{EXACT, Number, Scanner};
 use values::{Interval, Numeric, Objects, Session, Type, Value, Zone};
 
 use super::{FieldType, Kind};
-use crate::execute::arrays::Builder;
+use crate::execute::arrays::{self, Builder};
 use crate::json;
 
 /// Limits a `jsonb` value, which grows if its numbers have exponents.
@@ -72,6 +72,27 @@ pub(super) fn build_array<'j>(
         }
     }
     Ok(builder.finish())
+}
+
+/// What [`build_array`] makes of one value, or `None` if it fails.
+pub(super) fn build_value(of: FieldType, value: Scanner<'_>, max_bytes: usize) -> Option<Value> {
+    match of {
+        FieldType::Declared(of) if !of.is_array && !matches!(of.scalar, Scalar::Char(_)) => {
+            let json = json_text(value);
+            let decimal = || {
+                let Scalar::Numeric(size) = of.scalar else { return None };
+                let (unscaled, scale) = rescale(Number::of(json.trim_matches('"').as_bytes())?.unscaled()?, size)?;
+                Some(Numeric::new(unscaled, scale).into())
+            };
+            decimal().or_else(|| read_value(of, json))
+        }
+        _ => arrays::get(
+            &build_array(of, [value].into_iter(), max_bytes).ok()?,
+            sql_type(of.column_type()),
+            0,
+        )
+        .ok(),
+    }
 }
 
 /// The text of the value at which `scanner` stands.

@@ -9,7 +9,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use model::json::Scanner;
 use serde_json::{Map, Value};
 
-use super::convert::{Failure, build_array, json_text};
+use super::convert::{Failure, build_array, build_value, json_text};
 use super::fields::{FieldLocator, Located};
 use super::{FieldType, RecordPart, TopicTable};
 use crate::pushdown::SkippedRows;
@@ -133,6 +133,30 @@ impl Decoder {
                 }
             });
         batch(&self.schema, kept.len(), arrays)
+    }
+
+    /// Decodes a few rows of a table without the filter. Returns `None` if a value grows much or does not fit its column.
+    pub(crate) fn try_decode_values(&self, records: &[Record]) -> Option<Vec<Vec<values::Value>>> {
+        let fields = (self.locator).locate(records.iter().map(|it| it.value.as_deref().unwrap_or_default()));
+        let text =
+            |bytes: Option<&[u8]>| bytes.map_or(values::Value::Null, |it| json::text_or_hex(it).into_owned().into());
+        let mut rows = Vec::with_capacity(records.len());
+        for (at, record) in records.iter().enumerate() {
+            let mut row = Vec::with_capacity(self.projection.len());
+            for column in &self.projection {
+                row.push(match &self.relation.columns[*column].part {
+                    RecordPart::Key => text(record.key.as_deref()),
+                    RecordPart::Value => text(record.value.as_deref()),
+                    RecordPart::Field(_, of) => {
+                        let slot = self.fields.partition_point(|it| it < column);
+                        build_value(*of, fields.get(at, slot), MAX_GROWTH_FACTOR * record.size())?
+                    }
+                    _ => return None,
+                });
+            }
+            rows.push(row);
+        }
+        Some(rows)
     }
 
     fn array(&self, chunk: &Chunk<'_>, column: usize, rows: &[usize]) -> Result<ArrayRef> {

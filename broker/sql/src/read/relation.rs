@@ -75,10 +75,12 @@ impl TopicTable {
     pub(crate) async fn is_current(&self) -> Result<bool> {
         let then = &*self.topic;
         self.source.may_read(&then.name, true)?;
-        let is_same = self.source.topic(&then.name).await?.is_some_and(|now| {
-            now.is_table && (now.id, now.has_json_rows, &now.indexes) == (then.id, then.has_json_rows, &then.indexes)
-        });
-        Ok(then.is_table && is_same && self.fields.is_current(&*self.source, &self.schemas, then).await)
+        let is_same = self
+            .source
+            .topic(&then.name)
+            .await?
+            .is_some_and(|now| now.is_same_table(then));
+        Ok(is_same && self.fields.is_current(&*self.source, &self.schemas, then).await)
     }
 
     pub(super) fn schema_of(&self, columns: &[usize]) -> SchemaRef {

@@ -107,9 +107,13 @@ impl TopicSchema {
     /// Whether [`Self::load`] would return the same columns for a table now. Reads no rows.
     pub(super) async fn is_current(&self, source: &dyn Source, cache: &SchemaCache, table: &Topic) -> bool {
         let now = TopicSchema::cached(source, cache, table);
-        let is_same = (&now.declared, now.is_from_registry) == (&self.declared, self.is_from_registry)
-            && now.mismatches == self.mismatches
-            && !self.has_invalid_values();
+        (&now.declared, now.is_from_registry) == (&self.declared, self.is_from_registry)
+            && self.is_inference_current(source, cache, table).await
+    }
+
+    /// Like [`Self::is_current`], if the declaration is known to be unchanged.
+    pub(crate) async fn is_inference_current(&self, source: &dyn Source, cache: &SchemaCache, table: &Topic) -> bool {
+        let is_same = cache.mismatches(table) == self.mismatches && !self.has_invalid_values();
         match &self.sample {
             Some(sample) if is_same => sample.is_valid_at(source.version(table).await),
             _ => is_same,

@@ -5,9 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use async_trait::async_trait;
 use bytes::{Buf, BufMut, Bytes};
+use futures_util::{FutureExt, TryStreamExt};
 use model::columns::Columns;
+use model::{Condition, Find, Index, Test, Value};
 use parking_lot::Mutex;
-use sql::{At, Chunks, Engine, Result, Source, Topic, Wanted};
+use sql::{At, Chunks, Engine, PointReader, Record, Records, Result, Source, Topic, Wanted};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::Notify;
 use values::Type;
@@ -164,11 +166,63 @@ impl Source for Observed {
         self.record("read").read(topic, wanted).await
     }
 
+    fn point_reader(
+        self: Arc<Self>,
+        table: &Topic,
+        columns: Option<Arc<Columns>>,
+        index: Option<Index>,
+    ) -> Option<Box<dyn PointReader>> {
+        Some(Box::new(Reader {
+            source: self,
+            table: table.clone(),
+            columns,
+            index,
+        }))
+    }
+
     fn declared_columns(&self, topic: &Topic) -> Option<Arc<Columns>> {
         self.memory.lock().declared_columns(topic)
     }
 
     async fn version(&self, table: &Topic) -> Option<u64> {
         self.record("version").version(table).await
+    }
+}
+
+struct Reader {
+    source: Arc<Observed>,
+    table: Topic,
+    columns: Option<Arc<Columns>>,
+    index: Option<Index>,
+}
+
+impl Reader {
+    fn read(&self, find: Find) -> Option<Vec<Record>> {
+        let memory = self.source.record("point");
+        let table = memory.topics().into_iter().find(|it| it.is_same_table(&self.table))?;
+        if self.source.is_stalled.load(Relaxed) || memory.declared_columns(&table) != self.columns {
+            return None;
+        }
+        let chunks = memory.read(&table, Wanted::Rows(find.into())).now_or_never()?.ok()?;
+        let records = chunks.map_ok(|chunk| match chunk {
+            Records::Owned(records) => records,
+            Records::Shared(_) => unreachable!("`Memory` owns its rows"),
+        });
+        records.try_concat().now_or_never()?.ok()
+    }
+}
+
+impl PointReader for Reader {
+    fn get(&mut self, key: &[u8]) -> Option<Vec<Record>> {
+        self.read(Find {
+            key: Some(key.to_vec()),
+            ..Find::all(Condition::All)
+        })
+    }
+
+    fn candidates(&mut self, values: &[Value]) -> Option<Vec<Record>> {
+        let fields = self.index.as_ref()?.fields().iter().zip(values);
+        let tests = fields.map(|(field, value)| Condition::test(field.clone(), Test::Eq(value.clone())));
+        self.read(Find::all(tests.fold(Condition::All, |all, test| all & test)))
     }
 }

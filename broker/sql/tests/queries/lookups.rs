@@ -117,17 +117,17 @@ async fn lookups_match_planned_scans() {
 async fn kept_lookup_reads_once_on_the_connections_thread() {
     let (engine, source) = connect(table(10, "n").declare(COLUMNS), LIMITS);
     let mut client = Client::connect(&engine, &source).await;
-    for (condition, first, next) in [
-        ("key = $1", "k1", "k2"),
-        ("id = $1", "1", "2"),
-        ("n = $1", "1", "2"),
-        ("id = any($1)", "{1}", "{2,77}"),
+    for (condition, first, next, calls) in [
+        ("key = $1", "k1", "k2", "point"),
+        ("id = $1", "1", "2", "point"),
+        ("$1::bigint = n", "1", "2", "point"),
+        ("id = any($1)", "{1}", "{2,77}", "topic read"),
     ] {
         let query = format!("select id, total from t where {condition} and at < now() + interval '100 years'");
         warm_up(&mut client, &query, first).await;
         source.take_calls();
         assert_eq!(client.run(&query, &[next]).await.unwrap(), "int8,numeric;2,2.50");
-        assert_eq!(source.take_calls(), "admit may_read topic read", "{condition}");
+        assert_eq!(source.take_calls(), format!("admit may_read {calls}"), "{condition}");
     }
     let expensive = "select s ~ '(k*)*2' from t where id = $1";
     warm_up(&mut client, expensive, "1").await;
@@ -170,7 +170,13 @@ async fn kept_lookup_follows_settings_and_time() {
     let mut client = Client::connect(&engine, &source).await;
     let query = "select at, at = '2026-03-01 03:00', current_setting('timezone') from t where id = $1";
     warm_up(&mut client, query, "1").await;
+    let cheap = "select at from t where id = $1";
+    warm_up(&mut client, cheap, "1").await;
     client.run("set timezone = 'Etc/GMT-1'", &[]).await.unwrap();
+    assert_eq!(
+        client.run(cheap, &["2"]).await.unwrap(),
+        "timestamptz;2026-03-01 03:00:00+01"
+    );
     assert_eq!(
         client.run(query, &["2"]).await.unwrap(),
         "timestamptz,bool,text;2026-03-01 03:00:00+01,t,Etc/GMT-1"
