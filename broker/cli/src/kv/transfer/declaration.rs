@@ -24,11 +24,14 @@ pub(in crate::kv) async fn create(
     partitions: i32,
     is_required: bool,
 ) -> Result<Topic, ToolError> {
-    // Even an empty setting would keep earlier releases from opening the broker's data.
-    settings.retain(|name, value| name != SETTING || !value.trim().is_empty());
     let problem = match settings.get(SETTING) {
         None if is_required => {
             bail!("the source has no column types: give them with --columns, for a table of JSON rows")
+        }
+        // Even an empty setting would keep earlier releases from opening the broker's data.
+        Some(columns) if columns.trim().is_empty() => {
+            settings.remove(SETTING);
+            return table_writer::create(cluster, name, &settings, partitions).await;
         }
         Some(columns) if columns.len() > MAX_SETTING_BYTES => too_long(),
         columns => match table_writer::create(cluster, name, &settings, partitions).await {
