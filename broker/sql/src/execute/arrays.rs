@@ -50,12 +50,17 @@ pub(crate) fn get(array: &dyn Array, of: Type, row: usize) -> Result<Value> {
 
 #[inline]
 pub(super) fn unpack_numeric(bytes: &[u8]) -> Numeric {
-    match bytes[1..].try_into() {
-        Ok(unscaled) if bytes[0] != NUMERIC_AS_TEXT => {
-            Numeric::new(i64::from_le_bytes(unscaled).into(), bytes[0].into())
-        }
-        _ => unpack_long_numeric(bytes[0], &bytes[1..]),
+    match unpack_short_numeric(bytes) {
+        Some((unscaled, scale)) => Numeric::new(unscaled, scale),
+        None => unpack_long_numeric(bytes[0], &bytes[1..]),
     }
+}
+
+/// The digits and the scale of a number whose digits fit 64 bits.
+#[inline(always)]
+pub(super) fn unpack_short_numeric(bytes: &[u8]) -> Option<(i128, u32)> {
+    let unscaled = i64::from_le_bytes(bytes[1..].try_into().ok()?);
+    (bytes[0] != NUMERIC_AS_TEXT).then_some((unscaled.into(), bytes[0].into()))
 }
 
 fn unpack_long_numeric(scale: u8, mut rest: &[u8]) -> Numeric {
@@ -78,6 +83,16 @@ fn pack_numeric(number: &Numeric, builder: &mut BinaryBuilder) {
         &bytes[..]
     });
 }
+
+/// All that fit 128 bits.
+pub(crate) static POWERS_OF_TEN: [i128; 39] = {
+    let (mut powers, mut at) = ([1; 39], 1);
+    while at < powers.len() {
+        powers[at] = powers[at - 1] * 10;
+        at += 1;
+    }
+    powers
+};
 
 /// Builds an array of one type.
 pub(crate) enum Builder {

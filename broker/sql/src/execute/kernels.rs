@@ -12,7 +12,7 @@ use datafusion::arrow::datatypes::{DataType, Float64Type, Int64Type};
 use datafusion::physical_expr_common::datum::apply_cmp;
 use values::{Numeric, Type, Value};
 
-use super::arrays::{Builder, unpack_numeric};
+use super::arrays::{Builder, POWERS_OF_TEN, unpack_numeric, unpack_short_numeric};
 use super::lower_scalar::operator;
 use crate::tree::{Comparison, is_noop_cast};
 use crate::{Error, Fault, Result};
@@ -50,10 +50,10 @@ pub(super) fn is_arithmetic(name: &str, operands: &[Type]) -> bool {
 
 pub(super) fn arithmetic(name: &str, returns: Type, left: &ArrayRef, right: &ArrayRef) -> Result<ArrayRef> {
     let result = match (name, returns) {
-        ("+", Type::Numeric) => map_numerics(left, right, Numeric::add)?,
-        ("-", Type::Numeric) => map_numerics(left, right, Numeric::subtract)?,
-        ("*", Type::Numeric) => map_numerics(left, right, Numeric::multiply)?,
-        ("/", Type::Numeric) => map_numerics(left, right, Numeric::divide)?,
+        ("+", Type::Numeric) => map_numerics(left, right, Numeric::add, add_short)?,
+        ("-", Type::Numeric) => map_numerics(left, right, Numeric::subtract, |a, b| add_short(a, (-b.0, b.1)))?,
+        ("*", Type::Numeric) => map_numerics(left, right, Numeric::multiply, |a, b| Some((a.0 * b.0, a.1 + b.1)))?,
+        ("/", Type::Numeric) => map_numerics(left, right, Numeric::divide, |_, _| None)?,
         ("+", _) => numeric::add(left, right)?,
         ("-", _) => numeric::sub(left, right)?,
         ("*", _) => numeric::mul(left, right)?,
@@ -107,10 +107,22 @@ pub(super) fn trim_padding(texts: &StringArray) -> ArrayRef {
 }
 
 /// Arrow's decimal kernels do not apply: they have one scale per array, 76 digits at most, and no NaN.
+/// Digits and a scale.
+type Decimal = (i128, u32);
+
+#[inline(always)]
+fn add_short(left: Decimal, right: Decimal) -> Option<Decimal> {
+    let scale = left.1.max(right.1);
+    let widen = |it: Decimal| Some(it.0 * POWERS_OF_TEN[..=i64::MAX.ilog10() as usize].get((scale - it.1) as usize)?);
+    Some((widen(left)? + widen(right)?, scale))
+}
+
+/// `compute_short` is a shortcut for operands of 64 bits, whose result cannot overflow.
 fn map_numerics(
     left: &ArrayRef,
     right: &ArrayRef,
     compute: impl Fn(&Numeric, &Numeric) -> values::Result<Numeric>,
+    compute_short: impl Fn(Decimal, Decimal) -> Option<Decimal>,
 ) -> Result<ArrayRef> {
     let mut results = Builder::new(Type::Numeric, left.len());
     for pair in left.as_binary::<i32>().iter().zip(right.as_binary::<i32>()) {
@@ -118,12 +130,13 @@ fn map_numerics(
             results.push(&Value::Null);
             continue;
         };
-        let (left, right) = (unpack_numeric(left), unpack_numeric(right));
-        // Long numbers need the interpreter's checks for memory and cancellation.
-        let (unscaled, scale) = match (left.size() + right.size(), compute(&left, &right)?.as_decimal()) {
-            (0, Some((unscaled, scale))) if scale < u8::MAX.into() => (unscaled, scale),
-            _ => return Err(declined()),
-        };
+        let short = unpack_short_numeric(left).and_then(|left| compute_short(left, unpack_short_numeric(right)?));
+        let result = short.or_else(|| {
+            let (left, right) = (unpack_numeric(left), unpack_numeric(right));
+            // Long numbers need the interpreter's checks for memory and cancellation.
+            (left.size() + right.size() == 0).then(|| compute(&left, &right).ok()?.as_decimal())?
+        });
+        let (unscaled, scale) = result.filter(|it| it.1 < u8::MAX.into()).ok_or_else(declined)?;
         results.push_decimal(unscaled, scale);
     }
     Ok(results.finish())

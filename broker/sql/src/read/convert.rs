@@ -6,12 +6,12 @@
 use std::sync::{Arc, LazyLock};
 
 use datafusion::arrow::array::ArrayRef;
-use model::columns::{ColumnType, Datum, Scalar};
+use model::columns::{ColumnType, Datum, Scalar, parse_iso_date};
 use model::json::{EXACT, Number, Scanner};
 use values::{Interval, Numeric, Objects, Session, Type, Value, Zone};
 
 use super::{FieldType, Kind};
-use crate::execute::arrays::{self, Builder};
+use crate::execute::arrays::{self, Builder, POWERS_OF_TEN};
 use crate::json;
 
 /// Limits a `jsonb` value, which grows if its numbers have exponents.
@@ -136,9 +136,9 @@ fn push_directly(builder: &mut Builder, of: FieldType, mut value: Scanner<'_>, b
             let (unscaled, scale) = rescale(number.unscaled()?, size)?;
             builder.push_decimal(unscaled, scale);
         }
-        (Scalar::Date | Scalar::Time(_) | Scalar::Timestamp(_) | Scalar::TimestampTz(_), Builder::Int(column)) => {
+        (Scalar::Date, Builder::Int(column)) => column.append_value(parse_iso_date(value.text()?.unescaped(buffer))?),
+        (Scalar::Time(_) | Scalar::Timestamp(_) | Scalar::TimestampTz(_), Builder::Int(column)) => {
             column.append_value(match scalar.read_text(string(value, buffer)?)? {
-                Datum::Date(days) => date(days),
                 Datum::Time(micros) | Datum::Timestamp(micros) => micros,
                 _ => return None,
             });
@@ -187,11 +187,8 @@ fn rescale((unscaled, written): (i128, u32), size: Option<(u32, u32)>) -> Option
         return Some((unscaled, written));
     };
     let zeros = scale.checked_sub(written)?;
-    let digits = match u64::try_from(unscaled.unsigned_abs()) {
-        Ok(small) => small.checked_ilog10().map_or(0, |log| log + 1),
-        Err(_) => unscaled.unsigned_abs().ilog10() + 1,
-    };
-    (digits + zeros <= precision.min(i128::MAX.ilog10())).then(|| (unscaled * 10_i128.pow(zeros), scale))
+    let max_digits = precision.min(i128::MAX.ilog10()).checked_sub(zeros)?;
+    (unscaled.abs() < POWERS_OF_TEN[max_digits as usize]).then(|| (unscaled * POWERS_OF_TEN[zeros as usize], scale))
 }
 
 fn push_inferred(builder: &mut Builder, kind: Kind, json: &str) -> Option<()> {

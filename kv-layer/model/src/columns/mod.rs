@@ -20,6 +20,7 @@ pub use bigdecimal::{self, BigDecimal};
 pub use column_type::{ColumnType, Scalar};
 pub use datum::{Datum, parse_decimal};
 pub use suggest::Suggestion;
+pub use time::parse_iso_date;
 
 use crate::condition::Lexer;
 use crate::{Error, FieldPath, KeyFields, Result, json};

@@ -32,6 +32,17 @@ pub(super) fn micros_of_ticks(ticks: i64, digits: u8) -> Option<i64> {
     }
 }
 
+/// The days since 1970 of `YYYY-MM-DD`, the usual spelling of a date. It is faster than reading any spelling.
+#[inline]
+pub fn parse_iso_date(text: &[u8]) -> Option<i64> {
+    let text @ [_, _, _, _, b'-', _, _, b'-', _, _] = text else {
+        return None;
+    };
+    let append = |number: i64, digit: &u8| digit.is_ascii_digit().then(|| number * 10 + i64::from(digit - b'0'));
+    let number = |digits: &[u8]| digits.iter().try_fold(0, append);
+    days_since_1970(number(&text[..4])?, number(&text[5..7])?, number(&text[8..])?)
+}
+
 /// Also accepts midnight in UTC.
 pub(super) fn parse_date(text: &str) -> Option<i32> {
     match parse_days_and_time(text) {
@@ -71,9 +82,10 @@ fn parse_days_and_time(text: &str) -> Option<(i64, i64)> {
     Some((days, micros - input.zone_offset()?))
 }
 
+#[inline(always)]
 fn days_since_1970(year: i64, month: i64, day: i64) -> Option<i64> {
     const DAYS_BEFORE_MONTH: [i64; 13] = [0, 31, 59, 90, 120, 151, 181, 212, 243, 273, 304, 334, 365];
-    let is_leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
+    let is_leap = (year % 4 == 0) & ((year % 100 != 0) | (year % 400 == 0));
     let before =
         |month: i64| Some(DAYS_BEFORE_MONTH.get(usize::try_from(month - 1).ok()?)? + i64::from(is_leap && month > 2));
     let through_year = |year: i64| 365 * year + year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
@@ -188,5 +200,13 @@ impl Input<'_> {
             }
         }
         self.0.is_empty().then_some(sign * offset)
+    }
+}
+
+#[cfg(test)]
+proptest::proptest! {
+    #[test]
+    fn both_date_parsers_agree(text in "[0-2][09][0-9][0-9x]-[01][0-3]-[0-3][0189]") {
+        proptest::prop_assert_eq!(parse_iso_date(text.as_bytes()), parse_date(&text).map(i64::from));
     }
 }

@@ -5,6 +5,7 @@
 //!
 //! A few names in a row without nested objects are found faster by a substring search.
 
+use memchr::arch::all::packedpair::HeuristicFrequencyRank;
 use memchr::memmem;
 
 use super::Scanner;
@@ -13,17 +14,29 @@ use super::masks::{BLOCK_BYTES, Masks};
 /// Each name needs one bit in an entry of [`FieldFinder::candidates`].
 const MAX_NAMES: usize = u8::BITS as usize;
 /// Each name costs one substring search; with more names, the bit masks are faster.
-const MAX_NAMES_FOR_SUBSTRING_SEARCH: usize = 3;
+const MAX_NAMES_FOR_SUBSTRING_SEARCH: usize = 2;
 
 /// Finds the same fields in many rows.
 #[derive(Debug, Clone)]
 pub struct FieldFinder {
     /// The field names, including their quotes.
     names: Vec<Vec<u8>>,
-    /// Maps each [`suffix_hash`] to a bit set of the `names` with that hash.
+    /// Maps each [`FieldFinder::suffix_hash`] to a bit set of the `names` with that hash.
     candidates: Box<[u8; 256]>,
+    /// Which of the 8 bytes before a closing quote are hashed: as many as the shortest name has, with its opening quote.
+    suffix_mask: u64,
     /// One substring searcher per name. Empty if the substring search cannot be used.
     searches: Vec<memmem::Finder<'static>>,
+}
+
+/// A substring search looks for a name's two rarest bytes first. By default, it would take quotes for rare.
+struct Frequency;
+
+impl HeuristicFrequencyRank for Frequency {
+    fn rank(&self, byte: u8) -> u8 {
+        let ascending = b"zqjxwvbgfhkypmucldrsnioate_\"";
+        ascending.iter().position(|it| *it == byte).unwrap_or(0) as u8
+    }
 }
 
 impl FieldFinder {
@@ -32,20 +45,29 @@ impl FieldFinder {
         let mut finder = FieldFinder {
             names: Vec::new(),
             candidates: Box::new([0; 256]),
+            suffix_mask: u64::MAX,
             searches: Vec::new(),
         };
         for (number, name) in names.into_iter().enumerate() {
-            if number == MAX_NAMES || name.contains(['"', '\\']) {
+            if number == MAX_NAMES || name.is_empty() || name.contains(['"', '\\']) {
                 return None;
             }
-            let quoted = format!("\"{name}\"").into_bytes();
-            finder.candidates[suffix_hash(&quoted)?] |= 1 << number;
-            finder.names.push(quoted);
+            finder.suffix_mask &= u64::MAX << (8 * 7_usize.saturating_sub(name.len()));
+            finder.names.push(format!("\"{name}\"").into_bytes());
+        }
+        for (number, quoted) in finder.names.iter().enumerate() {
+            let hash = finder.suffix_hash(quoted);
+            finder.candidates[hash] |= 1 << number;
         }
         // Only these bytes can follow a closing quote, so a quote before any other byte opens a string.
         let starts_a_string = |quoted: &Vec<u8>| !b" \t\r\n,:]}".contains(&quoted[1]);
         if finder.names.len() <= MAX_NAMES_FOR_SUBSTRING_SEARCH && finder.names.iter().all(starts_a_string) {
-            finder.searches = Vec::from_iter(finder.names.iter().map(|name| memmem::Finder::new(name).into_owned()));
+            let search = |name: &Vec<u8>| {
+                memmem::FinderBuilder::new()
+                    .build_forward_with_ranker(Frequency, name)
+                    .into_owned()
+            };
+            finder.searches = finder.names.iter().map(search).collect();
         }
         Some(finder)
     }
@@ -117,10 +139,10 @@ impl FieldFinder {
             colons &= top_level;
             while colons != 0 {
                 let before = &row[..base + colons.trailing_zeros() as usize];
-                let mut candidates = suffix_hash(before).map_or(0, |hash| self.candidates[hash]);
+                let mut candidates = self.candidates[self.suffix_hash(before)];
                 while candidates != 0 {
                     let number = candidates.trailing_zeros() as usize;
-                    if before.ends_with(&self.names[number]) {
+                    if ends_with(before, &self.names[number]) {
                         starts[number] = before.len() + 1;
                     }
                     candidates &= candidates - 1;
@@ -130,13 +152,33 @@ impl FieldFinder {
         }
         true
     }
+
+    /// A hash of the bytes before a name's closing quote.
+    #[inline(always)]
+    fn suffix_hash(&self, quoted: &[u8]) -> usize {
+        let suffix = match quoted.last_chunk::<9>() {
+            Some([bytes @ .., _]) => u64::from_le_bytes(*bytes),
+            None => (quoted.iter().rev().skip(1).rev()).fold(0, |word, byte| word >> 8 | u64::from(*byte) << 56),
+        };
+        ((suffix & self.suffix_mask)
+            .swap_bytes()
+            .wrapping_mul(0x9e37_79b9_7f4a_7c15)
+            >> 56) as usize
+    }
 }
 
-/// A hash of the two bytes before a name's closing quote.
+/// Compares names of the usual lengths as two overlapping words, which avoids a call of `memcmp`.
 #[inline(always)]
-fn suffix_hash(quoted: &[u8]) -> Option<usize> {
-    let [first, second, _] = *quoted.last_chunk()?;
-    Some(usize::from(first.wrapping_mul(9).wrapping_add(second)))
+fn ends_with(text: &[u8], name: &[u8]) -> bool {
+    let Some(start) = text.len().checked_sub(name.len()) else {
+        return false;
+    };
+    let end = &text[start..];
+    match name.len() {
+        4..8 => end.first_chunk::<4>() == name.first_chunk() && end.last_chunk::<4>() == name.last_chunk(),
+        8..=16 => end.first_chunk::<8>() == name.first_chunk() && end.last_chunk::<8>() == name.last_chunk(),
+        _ => end == name,
+    }
 }
 
 /// Sets each bit that has an odd number of set bits at or below it.
