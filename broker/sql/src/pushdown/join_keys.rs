@@ -1,4 +1,5 @@
-//! Lets a hash join on a table's key, primary key or index read only the rows whose keys its build side has, if those are few.
+//! Passes the keys of a hash join's build side to the scan on its probe side. The scan looks up a few keys by the table's key or an
+//! index, and tests its rows against a Bloom filter of more.
 //!
 //! A hash join consumes its build side before it polls its probe side, so the keys are complete when the scan starts.
 //! DataFusion's dynamic filters do the same, but need its physical filter pushdown, which can take exponential time.
@@ -21,15 +22,17 @@ use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 
-use crate::read::Scan;
+use super::BloomFilter;
+use crate::read::{Scan, TopicTable};
 use crate::tree::compares_natively;
 
 /// Limits on the keys of one join, which are not counted as query memory.
 const MAX_KEYS: usize = 10_000;
 const MAX_KEY_BYTES: usize = 1 << 20;
+const MAX_BLOOM_FILTERS: usize = 4;
 /// Reading one row by key is assumed to cost as much as scanning this many.
 const ROWS_PER_LOOKUP: usize = 16;
 
@@ -37,26 +40,39 @@ type PlanRef = Arc<dyn ExecutionPlan>;
 
 /// What the two sides of one join share.
 #[derive(Debug)]
-struct JoinKeys {
-    /// For each key column, its position in the build side and its name in the table.
-    columns: Vec<(usize, String)>,
-    max_keys: usize,
-    /// Set when the build side has ended with few enough keys.
-    filters: Mutex<Option<Vec<Expr>>>,
+pub(crate) struct JoinKeys {
+    empty: Keys,
+    /// Set when the build side has ended.
+    complete: Mutex<Option<Keys>>,
 }
 
-/// The distinct values of each key column so far.
-struct KeyValues {
-    columns: Vec<HashSet<ScalarValue>>,
+/// The keys of a build side. Each form is dropped when there are too many for it.
+#[derive(Debug, Clone)]
+pub(crate) struct Keys {
+    pub(crate) listed: Option<KeyList>,
+    pub(crate) hashed: Vec<(KeyColumn, BloomFilter)>,
+}
+
+/// The positions of a key column.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct KeyColumn {
+    in_build_side: usize,
+    pub(crate) in_table: usize,
+}
+
+/// The distinct values of each column of a lookup.
+#[derive(Debug, Clone)]
+pub(crate) struct KeyList {
+    columns: Vec<(KeyColumn, HashSet<ScalarValue>)>,
     bytes: usize,
+    max_keys: usize,
 }
 
-/// Collects the keys of a build side, or passes them to a scan.
+/// Collects the keys of a build side.
 #[derive(Debug, Clone)]
 struct JoinKeysExec {
     input: PlanRef,
     keys: Arc<JoinKeys>,
-    is_build_side: bool,
 }
 
 /// Connects the sides of each eligible join in an optimized plan.
@@ -65,27 +81,25 @@ pub(crate) fn push_down_join_keys(plan: PlanRef) -> Planned<PlanRef> {
         let Some(keys) = node.downcast_ref().and_then(JoinKeys::of).map(Arc::new) else {
             return Ok(Transformed::no(node));
         };
-        let wrap = |input, is_build_side| {
-            let keys = keys.clone();
-            Ok(Transformed::yes(Arc::new(JoinKeysExec {
-                input,
-                keys,
-                is_build_side,
-            }) as PlanRef))
-        };
-        let mut is_first = true;
-        node.map_children(|side| match std::mem::take(&mut is_first) {
-            true => wrap(side, true),
-            false => side.transform_up(|it| {
-                if it.is::<Scan>() {
-                    wrap(it, false)
-                } else {
-                    Ok(Transformed::no(it))
-                }
-            }),
+        let mut is_build_side = true;
+        node.map_children(|input| match (std::mem::take(&mut is_build_side), keys.clone()) {
+            (true, keys) => Ok(Transformed::yes(Arc::new(JoinKeysExec { input, keys }) as PlanRef)),
+            (false, keys) => pass_to_scan(input, &keys),
         })
     });
     Ok(connected?.data)
+}
+
+/// Follows the last input of each operator, as [`scanned_column`] does.
+fn pass_to_scan(plan: PlanRef, keys: &Arc<JoinKeys>) -> Planned<Transformed<PlanRef>> {
+    if let Some(scan) = plan.downcast_ref::<Scan>() {
+        return Ok(Transformed::yes(Arc::new(scan.with_join(keys.clone()))));
+    }
+    let mut earlier_inputs = 1..plan.children().len();
+    plan.map_children(|input| match earlier_inputs.next() {
+        Some(_) => Ok(Transformed::no(input)),
+        None => pass_to_scan(input, keys),
+    })
 }
 
 impl JoinKeys {
@@ -102,53 +116,86 @@ impl JoinKeys {
         let pairs: Vec<_> = pairs.collect();
         let (_, (scan, _)) = pairs.first()?;
         let table = scan.table();
-        let joined = |at: usize| {
-            let column = Some(&table.columns[at]).filter(|it| compares_natively(it.sql_type()))?;
-            let (build, _) = pairs.iter().find(|(_, (_, name))| *name == column.name)?;
-            Some((*build, column.name.clone()))
+        let joined = |in_table: usize| {
+            let column = Some(&table.columns[in_table]).filter(|it| compares_natively(it.sql_type()))?;
+            let (in_build_side, _) = *pairs.iter().find(|(_, (_, name))| *name == column.name)?;
+            Some(KeyColumn {
+                in_build_side,
+                in_table,
+            })
         };
+        let all: Vec<_> = (0..table.columns.len()).filter_map(joined).collect();
         let by_key = table
             .unique_keys()
             .find_map(|key| key.into_iter().map(joined).collect());
-        let (columns, max_keys) = match by_key {
-            Some(columns) => (
+        let lookup = match by_key {
+            Some(columns) => Some((
                 columns,
                 MAX_KEYS.min(table.row_count().unwrap_or(usize::MAX) / ROWS_PER_LOOKUP),
-            ),
-            None => (0..table.columns.len()).find_map(|at| Some((vec![joined(at)?], table.max_lookups(at)?)))?,
+            )),
+            None => all
+                .iter()
+                .find_map(|it| Some((vec![*it], table.max_lookups(it.in_table)?))),
         };
-        Some(JoinKeys {
-            columns,
+        let listed = lookup.map(|(columns, max_keys)| KeyList {
+            columns: columns.into_iter().map(|it| (it, HashSet::new())).collect(),
+            bytes: 0,
             max_keys,
-            filters: Mutex::default(),
+        });
+        let hashed = all.into_iter().take(MAX_BLOOM_FILTERS);
+        let hashed = hashed.map(|it| (it, BloomFilter::default())).collect();
+        Some(JoinKeys {
+            empty: Keys { listed, hashed },
+            complete: Mutex::default(),
         })
     }
 
+    /// Returns all keys of the build side, if it has ended.
+    pub(crate) fn take(&self) -> Option<Keys> {
+        self.complete.lock().take()
+    }
+}
+
+impl Keys {
+    fn with(self, batch: &RecordBatch) -> Self {
+        let hashed = self.hashed.into_iter();
+        let hashed = hashed.filter_map(|(at, filter)| Some((at, filter.with(batch.column(at.in_build_side))?)));
+        Keys {
+            listed: self.listed.and_then(|list| list.with(batch)),
+            hashed: hashed.collect(),
+        }
+    }
+}
+
+impl KeyList {
     /// Adds the keys of a batch. Returns `None` if there are too many.
-    fn add(&self, mut found: KeyValues, batch: &RecordBatch) -> Option<KeyValues> {
-        for ((at, _), values) in self.columns.iter().zip(&mut found.columns) {
+    fn with(mut self, batch: &RecordBatch) -> Option<Self> {
+        for (at, values) in &mut self.columns {
             for row in 0..batch.num_rows() {
-                let value = ScalarValue::try_from_array(batch.column(*at), row).ok()?;
+                let value = ScalarValue::try_from_array(batch.column(at.in_build_side), row).ok()?;
                 let size = value.size();
                 if !value.is_null() && values.insert(value) {
-                    found.bytes += size;
+                    self.bytes += size;
                 }
-                if values.len() > self.max_keys || found.bytes > MAX_KEY_BYTES {
+                if values.len() > self.max_keys || self.bytes > MAX_KEY_BYTES {
                     return None;
                 }
             }
         }
-        // The scan reads every combination of the columns' values.
-        let keys = found.columns.iter().map(HashSet::len).fold(1, usize::saturating_mul);
-        (keys <= self.max_keys).then_some(found)
+        (self.count() <= self.max_keys).then_some(self)
     }
 
-    fn to_filters(&self, found: KeyValues) -> Vec<Expr> {
-        let lists = self.columns.iter().zip(found.columns).map(|((_, name), values)| {
+    /// The scan reads every combination of the columns' values.
+    pub(crate) fn count(&self) -> usize {
+        self.columns.iter().map(|it| it.1.len()).fold(1, usize::saturating_mul)
+    }
+
+    pub(crate) fn to_filters(&self, table: &TopicTable) -> Vec<Expr> {
+        let lists = self.columns.iter().map(|(at, values)| {
             // Sorted, so that the order of the rows is the same in each execution.
-            let mut values = Vec::from_iter(values);
+            let mut values = Vec::from_iter(values.iter().cloned());
             values.sort_by(|one, other| one.partial_cmp(other).expect("a column has one type"));
-            ident(name).in_list(values.into_iter().map(lit).collect(), false)
+            ident(&table.columns[at.in_table].name).in_list(values.into_iter().map(lit).collect(), false)
         });
         lists.collect()
     }
@@ -166,6 +213,10 @@ fn scanned_column(plan: &PlanRef, at: usize) -> Option<(&Scan, String)> {
         scanned_column(projection.input(), position(&projection.expr()[at].expr)?)
     } else if let Some(filter) = plan.downcast_ref::<FilterExec>().filter(|it| it.fetch().is_none()) {
         scanned_column(filter.input(), filter.projection().as_ref().map_or(at, |kept| kept[at]))
+    } else if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
+        let at = join.projection.as_ref().map_or(at, |kept| kept[at]);
+        let at = at.checked_sub(join.left().schema().fields().len())?;
+        (*join.join_type() == JoinType::Inner && join.fetch().is_none()).then(|| scanned_column(join.right(), at))?
     } else {
         scanned_column(plan.downcast_ref::<CooperativeExec>()?.input(), at)
     }
@@ -173,10 +224,8 @@ fn scanned_column(plan: &PlanRef, at: usize) -> Option<(&Scan, String)> {
 
 impl DisplayAs for JoinKeysExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.is_build_side {
-            true => f.write_str("Collect join keys"),
-            false => write!(f, "Look up join keys, if at most {}", self.keys.max_keys),
-        }
+        f.write_str("Collect join keys")?;
+        (self.keys.empty.listed.iter()).try_for_each(|it| write!(f, ", and look them up if at most {}", it.max_keys))
     }
 }
 
@@ -209,32 +258,17 @@ impl ExecutionPlan for JoinKeysExec {
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Planned<SendableRecordBatchStream> {
-        let JoinKeysExec { input, keys, .. } = self.clone();
-        if !self.is_build_side {
-            let scan = stream::once(async move {
-                match (keys.filters.lock().take(), input.downcast_ref::<Scan>()) {
-                    (Some(filters), Some(scan)) => scan.narrowed(&filters).execute(partition, context),
-                    _ => input.execute(partition, context),
-                }
-            });
-            return Ok(Box::pin(RecordBatchStreamAdapter::new(
-                self.schema(),
-                scan.try_flatten(),
-            )));
-        }
+        let JoinKeysExec { input, keys } = self.clone();
         assert_eq!(partition, 0, "a build side with several partitions would lose keys");
         // A recursive query runs its join again for each step.
-        *keys.filters.lock() = None;
+        *keys.complete.lock() = None;
         let mut batches = input.execute(partition, context)?;
-        let mut found = Some(KeyValues {
-            columns: vec![HashSet::new(); keys.columns.len()],
-            bytes: 0,
-        });
+        let mut found = Some(keys.empty.clone());
         let collecting = stream::poll_fn(move |cx| {
             batches.poll_next_unpin(cx).map(|next| {
                 match (&next, found.take()) {
-                    (Some(Ok(batch)), Some(so_far)) => found = keys.add(so_far, batch),
-                    (None, Some(all)) => *keys.filters.lock() = Some(keys.to_filters(all)),
+                    (Some(Ok(batch)), Some(so_far)) => found = Some(so_far.with(batch)),
+                    (None, Some(all)) => *keys.complete.lock() = Some(all),
                     _ => {}
                 }
                 next

@@ -5,6 +5,7 @@
 //! [`predicate`] extracts the predicates, [`index`] and [`log`] choose the access path for tables and for other topics,
 //! [`top_n`] pushes down `ORDER BY ... LIMIT`, and [`join_keys`] the keys of a join. [`skipped`] keeps scans consistent with indexes.
 
+mod bloom;
 mod field;
 mod index;
 mod join_keys;
@@ -24,9 +25,10 @@ use crate::json;
 use crate::read::{RecordPart, TopicTable};
 use predicate::Predicate;
 
+pub(crate) use bloom::BloomFilter;
 pub(crate) use field::IndexField;
 pub(crate) use index::{IndexScan, OrderedLimit};
-pub(crate) use join_keys::push_down_join_keys;
+pub(crate) use join_keys::{JoinKeys, push_down_join_keys};
 pub(crate) use log::ScanBounds;
 pub(crate) use predicate::is_infallible;
 pub(crate) use skipped::SkippedRows;

@@ -37,7 +37,7 @@ impl TopicTable {
             if bytes > max_bytes {
                 return Ok(None);
             }
-            let batch = decoder.decode(&chunk)?;
+            let batch = decoder.decode(&chunk, &[])?;
             rows += batch.num_rows();
             batches.push(batch);
         }

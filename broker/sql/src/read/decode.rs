@@ -11,6 +11,7 @@ use serde_json::{Map, Value};
 
 use super::convert::{Failure, build_array, build_value, json_text};
 use super::fields::{FieldLocator, Located};
+use super::prefilter::{self, Prefilter};
 use super::{FieldType, RecordPart, TopicTable};
 use crate::pushdown::SkippedRows;
 use crate::{Fault, Record, Records, Result, json};
@@ -45,11 +46,16 @@ pub(super) struct RowFilter {
     pub(super) schema: SchemaRef,
 }
 
+/// Some of the records of a chunk. One of the lists is empty.
+#[derive(Default)]
+pub(super) struct Rows<'r> {
+    records: Vec<&'r Record>,
+    shared: Vec<(&'r [u8], &'r [u8])>,
+}
+
 /// The records of a chunk, with their fields located.
 struct Chunk<'r> {
-    /// Empty if the rows are shared.
-    records: &'r [Record],
-    shared: &'r [(&'r [u8], &'r [u8])],
+    rows: Rows<'r>,
     fields: Located<'r>,
     max_column_bytes: usize,
 }
@@ -76,25 +82,20 @@ impl Decoder {
         }
     }
 
-    pub(super) fn decode(&self, records: &Records) -> Result<RecordBatch> {
+    pub(super) fn decode(&self, records: &Records, prefilters: &[Arc<Prefilter>]) -> Result<RecordBatch> {
         let max_column_bytes = MAX_GROWTH_FACTOR * records.size() + MAX_GROWTH_BYTES / self.fields.len().max(1);
-        let (records, shared) = match records {
-            Records::Owned(records) => (records.as_slice(), Vec::new()),
-            Records::Shared(rows) => (&[][..], rows.rows()),
-        };
-        let all = 0..records.len() + shared.len();
-        let value = |row: usize| {
-            shared
-                .get(row)
-                .map_or_else(|| records[row].value.as_deref().unwrap_or_default(), |it| it.1)
-        };
+        let mut rows = Rows::default();
+        match records {
+            Records::Owned(records) => rows.records.extend(records),
+            Records::Shared(shared) => rows.shared = shared.rows(),
+        }
+        let rows = prefilter::apply_best(prefilters, rows);
+        let all = Vec::from_iter(0..rows.len());
         let chunk = Chunk {
-            fields: self.locator.locate(all.clone().map(value)),
-            records,
-            shared: &shared,
+            fields: self.locator.locate(rows.values()),
+            rows,
             max_column_bytes,
         };
-        let all: Vec<_> = all.collect();
         let decode_all = |schema, columns: &[usize]| {
             batch(
                 schema,
@@ -119,7 +120,7 @@ impl Decoder {
             !kept
                 .iter()
                 .take(ASSERTED_ROWS)
-                .any(|row| filter.skipped.contains(value(*row))),
+                .any(|row| filter.skipped.contains(chunk.rows.value(*row).unwrap_or_default())),
             "an index would skip a row that satisfies the filter"
         );
         let arrays = self
@@ -160,7 +161,7 @@ impl Decoder {
     }
 
     fn array(&self, chunk: &Chunk<'_>, column: usize, rows: &[usize]) -> Result<ArrayRef> {
-        let records = rows.iter().map(|row| &chunk.records[*row]);
+        let records = rows.iter().map(|row| chunk.rows.records[*row]);
         Ok(match &self.relation.columns[column].part {
             RecordPart::Partition => Arc::new(Int64Array::from_iter_values(records.map(|it| it.partition.into()))),
             RecordPart::Offset => Arc::new(Int64Array::from_iter_values(records.map(|it| it.offset))),
@@ -169,10 +170,10 @@ impl Decoder {
                 Arc::new(Int64Array::from_iter(times))
             }
             RecordPart::Key => Arc::new(StringArray::from_iter(
-                rows.iter().map(|row| chunk.key(*row).map(json::text_or_hex)),
+                rows.iter().map(|row| chunk.rows.key(*row).map(json::text_or_hex)),
             )),
             RecordPart::Value => Arc::new(StringArray::from_iter(
-                rows.iter().map(|row| chunk.value(*row).map(json::text_or_hex)),
+                rows.iter().map(|row| chunk.rows.value(*row).map(json::text_or_hex)),
             )),
             RecordPart::Headers => Arc::new(StringArray::from_iter_values(records.map(headers_as_json))),
             RecordPart::Field(path, of) => {
@@ -180,18 +181,20 @@ impl Decoder {
                 let values = rows.iter().map(|row| chunk.fields.get(*row, slot));
                 let mut built = build_array(*of, values, chunk.max_column_bytes);
                 if let (Err(Failure::Mismatch(_)), FieldType::Declared(_), Some(filter)) = (&built, of, &self.filter) {
-                    let values = rows
-                        .iter()
-                        .map(|row| match chunk.value(*row).map(|it| filter.skipped.contains(it)) {
-                            Some(true) => Scanner::new(b"null"),
-                            _ => chunk.fields.get(*row, slot),
-                        });
+                    let values =
+                        rows.iter().map(
+                            |row| match chunk.rows.value(*row).map(|it| filter.skipped.contains(it)) {
+                                Some(true) => Scanner::new(b"null"),
+                                _ => chunk.fields.get(*row, slot),
+                            },
+                        );
                     built = build_array(*of, values, chunk.max_column_bytes);
                 }
                 built.map_err(|failure| match failure {
                     Failure::Mismatch(at) => {
                         let value = json_text(chunk.fields.get(rows[at], slot));
-                        self.relation.report_mismatch(path, *of, value, chunk.key(rows[at]))
+                        self.relation
+                            .report_mismatch(path, *of, value, chunk.rows.key(rows[at]))
                     }
                     Failure::TooLarge => Fault::TooLarge.because(format!(
                         "the values of column \"{}\" are too large as {}",
@@ -219,7 +222,24 @@ impl Decoder {
     }
 }
 
-impl<'r> Chunk<'r> {
+impl<'r> Rows<'r> {
+    pub(super) fn len(&self) -> usize {
+        self.records.len() + self.shared.len()
+    }
+
+    pub(super) fn values(&self) -> impl ExactSizeIterator<Item = &'r [u8]> {
+        (0..self.len()).map(|row| self.value(row).unwrap_or_default())
+    }
+
+    pub(super) fn select(&self, rows: impl Iterator<Item = usize>) -> Self {
+        let mut selected = Rows::default();
+        match self.shared.is_empty() {
+            true => selected.records.extend(rows.map(|row| self.records[row])),
+            false => selected.shared.extend(rows.map(|row| self.shared[row])),
+        }
+        selected
+    }
+
     fn key(&self, row: usize) -> Option<&'r [u8]> {
         self.shared
             .get(row)

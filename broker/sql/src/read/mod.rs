@@ -1,6 +1,6 @@
 //! Reads a topic as a relation. [`columns`] maps its declared fields and those that [`inference`] finds to columns, and [`cache`]
 //! keeps what queries have learned about them. [`scan`] reads the chosen access path, [`fields`] locates values in the rows,
-//! [`convert`] gives them their types, and [`decode`] builds the Arrow batches.
+//! [`convert`] gives them their types, [`prefilter`] drops rows early, and [`decode`] builds the Arrow batches.
 
 mod access;
 mod cache;
@@ -9,6 +9,7 @@ mod convert;
 mod decode;
 mod fields;
 mod inference;
+mod prefilter;
 mod relation;
 mod scan;
 mod schema;

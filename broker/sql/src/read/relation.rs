@@ -1,6 +1,6 @@
 //! A topic as a table of one query, and DataFusion's `TableProvider` for it.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Instant;
@@ -17,6 +17,7 @@ use datafusion::physical_plan::ExecutionPlan;
 
 use super::cache::Mismatch;
 use super::decode::{Decoder, RowFilter};
+use super::prefilter::{ColumnTest, Prefilter};
 use super::scan::Scan;
 use super::{Column, FieldType, Kind, RecordPart, SchemaCache, TopicSchema};
 use crate::execute::arrays::storage_type;
@@ -162,9 +163,30 @@ impl TableProvider for TopicTable {
         limit: Option<usize>,
     ) -> Planned<Arc<dyn ExecutionPlan>> {
         let indexes = projection.map_or_else(|| (0..self.columns.len()).collect(), <[usize]>::to_vec);
-        let condition = conjunction(filters.iter().filter(|it| is_infallible(it)).cloned());
+        let infallible = filters.iter().filter(|it| is_infallible(it));
+        let condition = conjunction(infallible.clone().cloned());
         let filter = condition.map(|it| self.row_filter(it, session)).transpose()?;
         let decoder = Decoder::new(self.clone(), &indexes, filter);
-        Ok(Arc::new(Scan::new(Arc::new(decoder), filters.to_vec(), limit)))
+        let mut by_column = BTreeMap::<_, Vec<_>>::new();
+        for filter in infallible {
+            if let [column] = Vec::from_iter(filter.column_refs())[..] {
+                by_column.entry(&column.name).or_default().push(filter.clone());
+            }
+        }
+        let mut prefilters = Vec::new();
+        for condition in by_column.into_values().filter_map(conjunction) {
+            let filter = self.row_filter(condition, session)?;
+            prefilters.extend(Prefilter::new(
+                &decoder,
+                filter.columns[0],
+                ColumnTest::Condition(filter),
+            ));
+        }
+        Ok(Arc::new(Scan::new(
+            Arc::new(decoder),
+            prefilters,
+            filters.to_vec(),
+            limit,
+        )))
     }
 }

@@ -14,29 +14,38 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::Expr;
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
-use datafusion::physical_plan::stream::RecordBatchReceiverStreamBuilder;
+use datafusion::physical_plan::stream::{RecordBatchReceiverStreamBuilder, RecordBatchStreamAdapter};
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
-use futures_util::TryStreamExt;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use model::Condition;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::TopicTable;
 use super::decode::Decoder;
-use crate::pushdown::{AccessPath, OrderedLimit, ScanBounds};
+use super::prefilter::{ColumnTest, Prefilter};
+use crate::pushdown::{AccessPath, JoinKeys, OrderedLimit, ScanBounds};
 use crate::{At, Chunks, Fault, Record, Records, Result, Wanted};
 
 /// The physical operator that reads a topic.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Scan {
     decoder: Arc<Decoder>,
+    prefilters: Vec<Arc<Prefilter>>,
+    /// The joins that drop the rows without one of their keys.
+    joins: Vec<Arc<JoinKeys>>,
     filters: Vec<Expr>,
     access: Arc<AccessPath>,
     properties: Arc<PlanProperties>,
 }
 
 impl Scan {
-    pub(super) fn new(decoder: Arc<Decoder>, filters: Vec<Expr>, limit: Option<usize>) -> Self {
+    pub(super) fn new(
+        decoder: Arc<Decoder>,
+        prefilters: Vec<Arc<Prefilter>>,
+        filters: Vec<Expr>,
+        limit: Option<usize>,
+    ) -> Self {
         let properties = PlanProperties::new(
             EquivalenceProperties::new(decoder.schema.clone()),
             Partitioning::UnknownPartitioning(1),
@@ -46,6 +55,8 @@ impl Scan {
         Scan {
             access: Arc::new(AccessPath::choose(&decoder.relation, &filters, limit)),
             decoder,
+            prefilters,
+            joins: Vec::new(),
             filters,
             properties: Arc::new(properties),
         }
@@ -55,9 +66,38 @@ impl Scan {
         &self.decoder.relation
     }
 
-    /// A scan that may skip the rows that `extra` rejects.
-    pub(crate) fn narrowed(&self, extra: &[Expr]) -> Scan {
-        Scan::new(self.decoder.clone(), [&self.filters, extra].concat(), None)
+    /// A scan that may skip the rows that another join drops.
+    pub(crate) fn with_join(&self, keys: Arc<JoinKeys>) -> Scan {
+        let mut scan = self.clone();
+        scan.joins.push(keys);
+        scan
+    }
+
+    /// Starts reading. The join with the fewest keys may choose the access path, and all of them provide prefilters.
+    fn start(mut self, context: &TaskContext) -> SendableRecordBatchStream {
+        let joins: Vec<_> = self.joins.iter().filter_map(|it| it.take()).collect();
+        if let Some(fewest) = joins
+            .iter()
+            .filter_map(|it| it.listed.as_ref())
+            .min_by_key(|it| it.count())
+        {
+            self.filters.extend(fewest.to_filters(&self.decoder.relation));
+            self.access = Arc::new(AccessPath::choose(self.table(), &self.filters, None));
+        }
+        for (column, keys) in joins.into_iter().flat_map(|it| it.hashed) {
+            let prefilter = Prefilter::new(&self.decoder, column.in_table, ColumnTest::JoinKeys(keys));
+            self.prefilters.extend(prefilter);
+        }
+        let mut stream = RecordBatchReceiverStreamBuilder::new(self.schema(), 1);
+        let reader = Reader {
+            decoder: self.decoder,
+            prefilters: self.prefilters,
+            decoding: VecDeque::new(),
+            memory: MemoryConsumer::new("Read").register(context.memory_pool()),
+            batches: stream.tx(),
+        };
+        stream.spawn(async move { Ok(reader.run(&self.access).await?) });
+        stream.build()
     }
 }
 
@@ -100,21 +140,16 @@ impl ExecutionPlan for Scan {
     }
 
     fn execute(&self, _: usize, context: Arc<TaskContext>) -> Planned<SendableRecordBatchStream> {
-        let mut stream = RecordBatchReceiverStreamBuilder::new(self.decoder.schema.clone(), 1);
-        let reader = Reader {
-            decoder: self.decoder.clone(),
-            decoding: VecDeque::new(),
-            memory: MemoryConsumer::new("Read").register(context.memory_pool()),
-            batches: stream.tx(),
-        };
-        let access = self.access.clone();
-        stream.spawn(async move { Ok(reader.run(&access).await?) });
-        Ok(stream.build())
+        // The joins have their keys only when they poll the scan.
+        let scan = self.clone();
+        let batches = stream::once(async move { scan.start(&context) }).flatten();
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches)))
     }
 }
 
 struct Reader {
     decoder: Arc<Decoder>,
+    prefilters: Vec<Arc<Prefilter>>,
     decoding: VecDeque<SpawnedTask<Result<RecordBatch>>>,
     memory: MemoryReservation,
     batches: mpsc::Sender<Planned<RecordBatch>>,
@@ -194,11 +229,11 @@ impl Reader {
 
     /// Decodes a chunk in a task of its own.
     async fn spawn_decode(&mut self, chunk: Records) -> Result<()> {
-        let (decoder, memory) = (self.decoder.clone(), self.memory.new_empty());
+        let (decoder, prefilters, memory) = (self.decoder.clone(), self.prefilters.clone(), self.memory.new_empty());
         memory.try_grow(chunk.size())?;
         self.decoding.push_back(SpawnedTask::spawn(async move {
             let _memory = memory;
-            decoder.decode(&chunk)
+            decoder.decode(&chunk, &prefilters)
         }));
         self.emit_decoded_batches(Handle::current().metrics().num_workers())
             .await

@@ -133,3 +133,41 @@ async fn joins_and_subqueries_look_up_few_values_in_an_index() {
         assert_eq!(source.rows_read.load(Relaxed) < 700, is_narrowed, "{query}");
     }
 }
+
+/// Only declared columns have prefilters, and a join on an expression passes no keys to its scan.
+#[tokio::test]
+async fn prefilters_and_join_keys_do_not_change_results() {
+    let engine = Engine::new(LIMITS);
+    for (seed, mut rng) in first_seeds(2) {
+        let mut table = |rows| {
+            let mut value = || rng.random_bool(0.9).then(|| rng.random_range(0..40));
+            Vec::from_iter((0..rows).map(|n| json!({"n": n, "x": value(), "s": value().map(|it| format!("v{it}"))})))
+        };
+        let (large, a, b) = (table(900), table(8), table(12));
+        let source = Memory::default().table("a", "", a).table("b", "", b);
+        let source = source.table("t", ["", "x s"][seed as usize % 2], large);
+        let (plain, typed) = (
+            Arc::new(source.clone()),
+            Arc::new(source.declare("n bigint, x bigint, s text")),
+        );
+        for from in [
+            "t where x > 5 and x < 12 and s <> 'v3'",
+            "t where (x is null or x = 1) and n > x or s is null",
+            "t where x is null and n > 9",
+            "t join a on a.x = [t.x] join b on b.s = [t.s]",
+            "t join a on a.x = [t.x] join b on b.n = [a.n]",
+            "a left join t on a.x = [t.x] and a.s = [t.s]",
+            "t left join a on a.x = [t.x] join b on b.s = [t.s]",
+            "b left join (a left join t on a.x = [t.x]) on b.s = [t.s]",
+            "t where not exists (select from a where a.x = [t.x])",
+        ] {
+            let query = format!("select count(*), sum(t.n) from {from}");
+            let opaque = query.replace('[', "greatest(null, ").replace(']', ")");
+            assert_eq!(
+                rows(&engine, &typed, &query.replace(['[', ']'], "")).await,
+                rows(&engine, &plain, &opaque).await,
+                "seed {seed}: {query}"
+            );
+        }
+    }
+}
