@@ -7,6 +7,7 @@ import sqlite3
 import subprocess
 from contextlib import closing
 from decimal import Decimal
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
@@ -242,7 +243,9 @@ def registry_types(directory: Path) -> str:
         table = Table(broker, "times")
         assert table.keys(where="at >= '2030-01-31 12:00'", order="at desc") == ["c", "b"]
         assert table.keys(where="at starts with '2030-01-31T11'") == ["a"]
-        assert "T12:00:00.000000000Z" in weir(broker, "kv", "watch", "times", "--current", "--where", noon, "-n", "1")
+        with closing(HTTPConnection(broker.bootstrap, timeout=SECONDS)) as watch:
+            watch.request("GET", f"/kv/times?watch&current&{urlencode({'where': noon})}")
+            assert b"T12:00:00.000000000Z" in next(line for line in watch.getresponse() if b'"at"' in line)
         for time, status in (("15:00:00", 200), ("12:00:00", 412)):
             table.row("PUT", "b", {})
             search = {"topic": "times", "where": noon, "seen": table.search(where=noon, seen="")[1]["seen"]}
