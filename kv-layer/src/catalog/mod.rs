@@ -311,7 +311,6 @@ impl Tables {
                         table.set_siblings(others, worker);
                         table.install_gate();
                         table.reload_ttl();
-                        table.reload_strict_columns();
                         table.set_unique_constraints(&indexes);
                         table.declare_indexes(&indexes);
                         // The name of a file depends on the types.
@@ -394,7 +393,6 @@ impl TopicObserver for Tables {
                 listed.clone_from(&indexes);
                 if let Some(table) = handle.loaded() {
                     table.reload_ttl();
-                    table.reload_strict_columns();
                     table.set_unique_constraints(&indexes);
                     let has_dropped = table.declare_indexes(&indexes);
                     table.sync_text_indexes(&indexes);

@@ -76,7 +76,6 @@ impl Table {
             checked_from: AtomicI64::new(i64::MAX),
             write_epoch: AtomicI64::new(NO_EPOCH),
             retyped_at: AtomicI64::new(-1),
-            strict_columns: None.into(),
             has_failed: AtomicBool::new(false),
             has_unchecked: AtomicBool::new(false),
             is_loaded: AtomicBool::new(false),

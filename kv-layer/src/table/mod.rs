@@ -30,7 +30,6 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use model::columns::Columns;
 use model::{Error, Result};
@@ -109,8 +108,6 @@ pub struct Table {
     pub(crate) write_epoch: AtomicI64,
     /// The end of the log when the declared columns last changed, or -1.
     pub(crate) retyped_at: AtomicI64,
-    /// The declared columns if they are strict, so that a write need not look them up.
-    pub(crate) strict_columns: ArcSwapOption<Columns>,
     /// The partition is out of service.
     pub(crate) has_failed: AtomicBool,
     /// Unvalidated records were appended since the table was opened.
@@ -184,11 +181,6 @@ impl Table {
     /// Whether the registry may have other types than [`Table::columns`] returns.
     pub(crate) fn has_outdated_columns(&self) -> bool {
         self.schema_codec().is_some_and(|it| it.is_outdated()) && self.declared_columns().is_none()
-    }
-
-    pub(crate) fn reload_strict_columns(&self) {
-        self.strict_columns
-            .store(self.declared_columns().filter(|it| it.is_strict));
     }
 
     /// The current time for expiry.

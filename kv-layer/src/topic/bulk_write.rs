@@ -27,7 +27,7 @@ impl Topic {
         if tables.layout.partitions == 1 {
             tables.get(0)?;
         }
-        let mut results = vec![Ok(None); rows.len()];
+        let (columns, mut results) = (self.columns(), vec![Ok(None); rows.len()]);
         // The writes of each partition, with their positions in `rows`.
         let mut by_partition = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
         for (index, row) in rows.iter().enumerate() {
@@ -46,7 +46,7 @@ impl Topic {
                 continue;
             };
             let mut write = Write::new(key, row.value.clone(), only_if).with_expiry(row.end.ms(table.write_time_ms()));
-            let mut valid = self.validate(&row.key, row.value.as_deref(), table.strict_columns.load().as_deref());
+            let mut valid = self.validate(&row.key, row.value.as_deref(), columns.as_deref());
             if valid.is_ok() {
                 valid = table.encode(&mut write).await;
             }

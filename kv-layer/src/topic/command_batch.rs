@@ -383,10 +383,7 @@ impl CommandBatch {
             table.check_size(&write)?;
         }
         if let Some(json) = &self.json {
-            let columns = self
-                .table(partition)
-                .map_or_else(|_| json.columns(), |it| it.strict_columns.load_full());
-            json.validate(shown, write.value.as_deref(), columns.as_deref())?;
+            json.validate(shown, write.value.as_deref(), json.columns().as_deref())?;
         }
         let bytes = self.bytes + write.size();
         if self.writes.len() >= self.max_writes() || bytes > MAX_BYTES_TOGETHER {

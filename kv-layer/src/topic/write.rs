@@ -58,9 +58,9 @@ impl Topic {
         end: End,
     ) -> Result<Option<Revision>> {
         let tables = self.local_partitions_or_create(NeededPartitions::Key(key)).await?;
+        self.validate(key, value.as_deref(), self.columns().as_deref())?;
         let stored = tables.stored_key(key)?;
         let (partition, table) = tables.table_for_key(&stored)?;
-        self.validate(key, value.as_deref(), table.strict_columns.load().as_deref())?;
         let Some(condition) = to_only_if(only_if, partition) else {
             let current = self.entry(key).await?.map(|entry| entry.revision);
             return Err(only_if.refusal(key, current));
@@ -135,7 +135,7 @@ impl Topic {
                 self.validate(
                     key,
                     changed.as_ref().map(|(value, _)| &value[..]),
-                    table.strict_columns.load().as_deref(),
+                    self.columns().as_deref(),
                 )?;
                 Ok(changed)
             });
