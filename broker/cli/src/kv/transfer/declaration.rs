@@ -53,7 +53,12 @@ pub(in crate::kv) async fn extend(log: &Log, settings: &Settings, is_required: b
     let Some(columns) = settings.get(SETTING).filter(|it| log.settings.get(SETTING) != Some(it)) else {
         return Ok(());
     };
-    let change = [ConfigChange::Set(SETTING.to_owned(), columns.clone())];
+    // The user may have edited the columns since the import read them.
+    let expected = log.settings.get(SETTING).cloned().unwrap_or_default();
+    let change = [
+        ConfigChange::Set(SETTING.to_owned(), columns.clone()),
+        ConfigChange::Set(format!("{}{SETTING}", weir_view::PRECONDITION_PREFIX), expected),
+    ];
     let problem = match columns.len() {
         ..=MAX_SETTING_BYTES => match log.cluster.alter_configs(&Resource::topic(name), &change, false).await {
             Err(refusal @ ClientError::Refused { .. }) => refusal.to_string(),
