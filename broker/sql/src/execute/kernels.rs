@@ -106,7 +106,6 @@ pub(super) fn trim_padding(texts: &StringArray) -> ArrayRef {
     Arc::new(trimmed.finish())
 }
 
-/// Arrow's decimal kernels do not apply: they have one scale per array, 76 digits at most, and no NaN.
 /// Digits and a scale.
 type Decimal = (i128, u32);
 
@@ -117,6 +116,7 @@ fn add_short(left: Decimal, right: Decimal) -> Option<Decimal> {
     Some((widen(left)? + widen(right)?, scale))
 }
 
+/// Arrow's decimal kernels do not apply: they have one scale per array, 76 digits at most, and no NaN.
 /// `compute_short` is a shortcut for operands of 64 bits, whose result cannot overflow.
 fn map_numerics(
     left: &ArrayRef,

@@ -55,7 +55,11 @@ fn aggregate_of_a_table_skips_what_the_table_skips() {
     run(&weir, "view create v --from t --group-by id --sum n -p 2");
     for round in 0..4 {
         let record = |n: u32| {
-            let id = if n % 5 == 0 { format!("x{n}") } else { n.to_string() };
+            let id = if n.is_multiple_of(5) {
+                format!("x{n}")
+            } else {
+                n.to_string()
+            };
             let row = json!({"id": id, "n": round}).to_string();
             format!("{id}={}\n", [row.as_str(), &row, "", "{"].choose(random).unwrap())
         };
