@@ -123,3 +123,12 @@ fn a_restored_table_keeps_its_columns_and_locks_out_earlier_releases() {
     assert_eq!(copy.json(&["kv", "columns", "t"]), expected);
     assert_eq!(http(&copy, "GET /columns/t", &[], "").json(), expected);
 }
+
+#[test]
+fn a_change_warns_if_it_affects_a_unique_index() {
+    let broker = start(&[]);
+    assert_eq!(http(&broker, "PUT /kv/t/1", &[], r#"{"v":"1.0"}"#).status, 200);
+    broker.ok(&["kv", "add-index", "t", "v:unique"], "");
+    check(&broker, &["--set", "v numeric"], 0, "will compare by the new types");
+    check(&broker, &["--set", "other date"], 0, "");
+}

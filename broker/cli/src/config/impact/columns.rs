@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use client::Cluster;
 use files::Settings;
+use model::Index;
 use model::columns::{Columns, SETTING};
 
 use super::Impact;
@@ -19,10 +20,20 @@ pub(super) async fn assess(
     after: &Settings,
     impact: &mut Impact,
 ) {
+    let indexes = after.get("kv.indexes").and_then(|list| Index::list(list).ok());
     let parse = |settings: &Settings| settings.get(SETTING)?.parse::<Columns>().ok();
     let [before, after] = [before, after].map(|settings| parse(settings).unwrap_or_default());
     if before == after {
         return;
+    }
+    for index in indexes.iter().flatten().filter(|it| it.is_unique()) {
+        let typed = index.typed(&after);
+        if typed != *index && typed != index.typed(&before) {
+            impact.warnings.push(format!(
+                "the index {index} will compare by the new types, and fails if they make existing values equal\n  \
+                 check it afterwards with `weir kv stats {topic}`"
+            ));
+        }
     }
     let misfits = async {
         ExistingRows::of(cluster, args, topic)
