@@ -1,10 +1,10 @@
-//! Passes the keys of a hash join's build side to the scan on its probe side. The scan looks up a few keys by the table's key or an
+//! Passes the keys of a hash join's build side to the scans on its probe side. A scan looks up a few keys by the table's key or an
 //! index, and tests its rows against a Bloom filter of more.
 //!
 //! A hash join consumes its build side before it polls its probe side, so the keys are complete when the scan starts.
 //! DataFusion's dynamic filters do the same, but need its physical filter pushdown, which can take exponential time.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -38,7 +38,10 @@ const ROWS_PER_LOOKUP: usize = 16;
 
 type PlanRef = Arc<dyn ExecutionPlan>;
 
-/// What the two sides of one join share.
+/// The input to follow at each operator to reach a scan, from the scan upwards.
+type Path = Vec<usize>;
+
+/// What the build side of a join shares with one scan.
 #[derive(Debug)]
 pub(crate) struct JoinKeys {
     empty: Keys,
@@ -77,48 +80,60 @@ struct JoinKeysExec {
 
 /// Connects the sides of each eligible join in an optimized plan.
 pub(crate) fn push_down_join_keys(plan: PlanRef) -> Planned<PlanRef> {
-    let connected = plan.transform_up(|node| {
-        let Some(keys) = node.downcast_ref().and_then(JoinKeys::of).map(Arc::new) else {
-            return Ok(Transformed::no(node));
-        };
-        let mut is_build_side = true;
-        node.map_children(|input| match (std::mem::take(&mut is_build_side), keys.clone()) {
-            (true, keys) => Ok(Transformed::yes(Arc::new(JoinKeysExec { input, keys }) as PlanRef)),
-            (false, keys) => pass_to_scan(input, &keys),
-        })
+    let connected = plan.transform_up(|mut node| {
+        let scans = node.downcast_ref().map(JoinKeys::by_scan).unwrap_or_default();
+        for (path, keys) in &scans {
+            node = replace_input(node, 0, |input| {
+                let keys = keys.clone();
+                Ok(Arc::new(JoinKeysExec { input, keys }))
+            })?;
+            node = replace_input(node, 1, |input| pass_to_scan(input, path, keys))?;
+        }
+        Ok(Transformed::new_transformed(node, !scans.is_empty()))
     });
     Ok(connected?.data)
 }
 
-/// Follows the last input of each operator, as [`scanned_column`] does.
-fn pass_to_scan(plan: PlanRef, keys: &Arc<JoinKeys>) -> Planned<Transformed<PlanRef>> {
-    if let Some(scan) = plan.downcast_ref::<Scan>() {
-        return Ok(Transformed::yes(Arc::new(scan.with_join(keys.clone()))));
+fn pass_to_scan(plan: PlanRef, path: &[usize], keys: &Arc<JoinKeys>) -> Planned<PlanRef> {
+    if let Some((at, rest)) = path.split_last() {
+        return replace_input(plan, *at, |input| pass_to_scan(input, rest, keys));
     }
-    let mut earlier_inputs = 1..plan.children().len();
-    plan.map_children(|input| match earlier_inputs.next() {
-        Some(_) => Ok(Transformed::no(input)),
-        None => pass_to_scan(input, keys),
-    })
+    let scan = plan.downcast_ref::<Scan>().expect("a path ends at a scan");
+    Ok(Arc::new(scan.with_join(keys.clone())))
+}
+
+fn replace_input(plan: PlanRef, at: usize, replace: impl Fn(PlanRef) -> Planned<PlanRef>) -> Planned<PlanRef> {
+    let mut positions = 0..;
+    let replaced = plan.map_children(|input| match positions.next() == Some(at) {
+        true => replace(input).map(Transformed::yes),
+        false => Ok(Transformed::no(input)),
+    });
+    Ok(replaced?.data)
 }
 
 impl JoinKeys {
-    fn of(join: &HashJoinExec) -> Option<Self> {
+    fn by_scan(join: &HashJoinExec) -> Vec<(Path, Arc<Self>)> {
         use JoinType::{Inner, Left, LeftAnti, LeftSemi, RightSemi};
         let ignores_unmatched_probe_rows = matches!(join.join_type(), Inner | Left | LeftSemi | LeftAnti | RightSemi);
         if !ignores_unmatched_probe_rows || join.null_aware || join.null_equality() != NullEquality::NullEqualsNothing {
-            return None;
+            return Vec::new();
         }
-        let pairs = join
-            .on()
-            .iter()
+        let traced = (join.on().iter())
             .filter_map(|(build, probe)| Some((position(build)?, scanned_column(join.right(), position(probe)?)?)));
-        let pairs: Vec<_> = pairs.collect();
-        let (_, (scan, _)) = pairs.first()?;
-        let table = scan.table();
+        let mut scans = BTreeMap::new();
+        for (build, (scan, name, path)) in traced {
+            scans.entry(path).or_insert((scan, Vec::new())).1.push((build, name));
+        }
+        (scans.into_iter())
+            .map(|(path, (scan, pairs))| (path, Arc::new(JoinKeys::new(scan.table(), &pairs))))
+            .collect()
+    }
+
+    /// `pairs` has the position of each key column in the build side, and its name in the table.
+    fn new(table: &TopicTable, pairs: &[(usize, String)]) -> Self {
         let joined = |in_table: usize| {
             let column = Some(&table.columns[in_table]).filter(|it| compares_natively(it.sql_type()))?;
-            let (in_build_side, _) = *pairs.iter().find(|(_, (_, name))| *name == column.name)?;
+            let (in_build_side, _) = *pairs.iter().find(|(_, name)| *name == column.name)?;
             Some(KeyColumn {
                 in_build_side,
                 in_table,
@@ -144,10 +159,10 @@ impl JoinKeys {
         });
         let hashed = all.into_iter().take(MAX_BLOOM_FILTERS);
         let hashed = hashed.map(|it| (it, BloomFilter::default())).collect();
-        Some(JoinKeys {
+        JoinKeys {
             empty: Keys { listed, hashed },
             complete: Mutex::default(),
-        })
+        }
     }
 
     /// Returns all keys of the build side, if it has ended.
@@ -206,20 +221,25 @@ fn position(expression: &Arc<dyn PhysicalExpr>) -> Option<usize> {
 }
 
 /// Traces an output column to a scan and its name there, through operators that treat each row on its own.
-fn scanned_column(plan: &PlanRef, at: usize) -> Option<(&Scan, String)> {
-    if let Some(scan) = plan.downcast_ref::<Scan>() {
-        Some((scan, scan.schema().field(at).name().clone()))
+fn scanned_column(plan: &PlanRef, at: usize) -> Option<(&Scan, String, Path)> {
+    let (input, at) = if let Some(scan) = plan.downcast_ref::<Scan>() {
+        return Some((scan, scan.schema().field(at).name().clone(), Path::new()));
+    } else if plan.fetch().is_some() {
+        return None;
     } else if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
-        scanned_column(projection.input(), position(&projection.expr()[at].expr)?)
-    } else if let Some(filter) = plan.downcast_ref::<FilterExec>().filter(|it| it.fetch().is_none()) {
-        scanned_column(filter.input(), filter.projection().as_ref().map_or(at, |kept| kept[at]))
-    } else if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
+        (0, position(&projection.expr()[at].expr)?)
+    } else if let Some(filter) = plan.downcast_ref::<FilterExec>() {
+        (0, filter.projection().as_ref().map_or(at, |kept| kept[at]))
+    } else if let Some(join) = (plan.downcast_ref::<HashJoinExec>()).filter(|it| *it.join_type() == JoinType::Inner) {
         let at = join.projection.as_ref().map_or(at, |kept| kept[at]);
-        let at = at.checked_sub(join.left().schema().fields().len())?;
-        (*join.join_type() == JoinType::Inner && join.fetch().is_none()).then(|| scanned_column(join.right(), at))?
+        at.checked_sub(join.left().schema().fields().len())
+            .map_or((0, at), |at| (1, at))
     } else {
-        scanned_column(plan.downcast_ref::<CooperativeExec>()?.input(), at)
-    }
+        (plan.is::<CooperativeExec>() || plan.is::<JoinKeysExec>()).then_some((0, at))?
+    };
+    let (scan, name, mut path) = scanned_column(plan.children()[input], at)?;
+    path.push(input);
+    Some((scan, name, path))
 }
 
 impl DisplayAs for JoinKeysExec {

@@ -156,6 +156,9 @@ async fn prefilters_and_join_keys_do_not_change_results() {
             "t where x is null and n > 9",
             "t join a on a.x = [t.x] join b on b.s = [t.s]",
             "t join a on a.x = [t.x] join b on b.n = [a.n]",
+            "a left join (t join t u on t.n = [u.x]) on a.x = [t.n] and a.s = [u.s]",
+            "(with recursive r (n, step) as (select x, 0 from a union all select u.x, step + 1 \
+              from r left join (t join t u on t.x = [u.n]) on r.n = [t.n] where step < 3) select n from r) t",
             "a left join t on a.x = [t.x] and a.s = [t.s]",
             "t left join a on a.x = [t.x] join b on b.s = [t.s]",
             "b left join (a left join t on a.x = [t.x]) on b.s = [t.s]",
