@@ -1,10 +1,14 @@
 """Measures the CPU time per row of an import, an index build and a view's backfill at two sizes, and of recovery from a kill.
 
 The sizes alternate, each on a new broker, after a warm-up at the smaller one. Linux only.
+
+Compaction is reported apart: it starts on a timer, during any step, and the smaller table has no closed segment to compact.
 """
 
 import argparse
+import contextlib
 import json
+import os
 import statistics
 import tempfile
 import time
@@ -21,6 +25,21 @@ def expect_count(broker: Broker, query: str, expected: int) -> None:
     with urlopen(f"http://{broker.address}/kv/{query}&count") as response:
         if (found := json.load(response)["count"]) != expected:
             raise SystemExit(f"{query} counts {found} rows instead of {expected}")
+
+
+def compaction_cpu(broker: Broker) -> float:
+    """The CPU seconds of the log cleaner's threads so far."""
+    ticks = 0
+    for thread in Path(f"/proc/{broker.pid}/task").iterdir():
+        with contextlib.suppress(OSError):
+            name, _, fields = (thread / "stat").read_text().rpartition(")")
+            ticks += sum(map(int, fields.split()[11:13])) if "weir-cleaner" in name else 0
+    return ticks / os.sysconf("SC_CLK_TCK")
+
+
+def other_cpu(broker: Broker) -> float:
+    """The CPU seconds of all other threads so far."""
+    return broker.cpu() - compaction_cpu(broker)
 
 
 def write_lines(folder: Path, count: int) -> Path:
@@ -41,22 +60,24 @@ def run(weir: Path, lines: Path, count: int, pause: float) -> dict[str, float]:
     indexed, costs = f"users?where=email=%27{email}%27", {}
     with tempfile.TemporaryDirectory() as folder:
         with serve(weir, Path(folder)) as broker:
-            before = broker.cpu()
+            before = other_cpu(broker)
             tool = broker.run("kv", "import", "users", str(lines), "--key", "id").tool
             expect_count(broker, "users?scan", count)
-            costs["import"], before = tool + broker.cpu() - before, broker.cpu()
+            costs["import"], before = tool + other_cpu(broker) - before, other_cpu(broker)
             broker.run("kv", "add-index", "users", "email")
             expect_count(broker, indexed, matches)
-            costs[BUILD] = broker.cpu() - before
+            costs[BUILD] = other_cpu(broker) - before
             time.sleep(pause)
+            compaction = compaction_cpu(broker)
         # `serve` ends a broker with SIGKILL.
         with serve(weir, Path(folder)) as broker:
             expect_count(broker, indexed, matches)
-            costs[RECOVERY] = before = broker.cpu()
+            costs[RECOVERY] = before = other_cpu(broker)
             broker.run("view", "create", "latest", "--from", "users")
             broker.run("view", "wait", "latest")
             expect_count(broker, "latest?fresh", count)
-            costs["backfill"] = broker.cpu() - before
+            costs["backfill"] = other_cpu(broker) - before
+            costs["compaction, in all steps"] = compaction + compaction_cpu(broker)
     return costs
 
 
@@ -77,7 +98,8 @@ def main() -> None:
     print(f"| CPU µs per row | {few:,} rows | {many:,} rows | Ratio |\n|---|---:|---:|---:|")
     for step in small:
         one, other = small[step] * 1e6 / few, large[step] * 1e6 / many
-        print(f"| {step} | {one:.2f} | {other:.2f} | {other / one:.2f} |")
+        ratio = f"{other / one:.2f}" if one else ""
+        print(f"| {step} | {one:.2f} | {other:.2f} | {ratio} |")
     print(f"\nAt {many:,} rows, the {RECOVERY} takes {large[RECOVERY]:.2f} CPU seconds and an {BUILD} {large[BUILD]:.2f}: "
           f"a ratio of {large[RECOVERY] / large[BUILD]:.2f}")
 
