@@ -24,7 +24,7 @@ PRIMARY_KEYS = {"region": "r_regionkey", "nation": "n_nationkey", "supplier": "s
 # Without it, PostgreSQL scans lineitem once per part in queries 17 and 20, and those minutes would dominate its total.
 INDEX = "create index on lineitem (l_partkey, l_suppkey)"
 # The same access paths for Weir, whose primary keys do not serve a prefix.
-WEIR_INDEXES = ["l_partkey+l_suppkey", "l_orderkey"]
+WEIR_INDEXES = [("lineitem", "l_partkey+l_suppkey"), ("lineitem", "l_orderkey"), ("partsupp", "ps_partkey")]
 
 Rows = list[tuple[Any, ...]]
 
@@ -83,8 +83,8 @@ def main() -> None:
         load(duck, theirs, Path(folder, "table.csv"))
         for table in PRIMARY_KEYS:
             server.copy_to(broker, table)
-        for index in WEIR_INDEXES:
-            broker.run("kv", "add-index", "lineitem", index)
+        for table, index in WEIR_INDEXES:
+            broker.run("kv", "add-index", table, index)
         queries: dict[int, str] = dict(ask(duck, "from tpch_queries()"))
         costs = []
         print(f"| CPU ms, scale {options.scale} | PostgreSQL | Weir | DuckDB | Weir ÷ PostgreSQL |\n|---|---:|---:|---:|---:|")
