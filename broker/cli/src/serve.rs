@@ -66,7 +66,7 @@ pub struct ServeArgs {
     /// File with the secret shared by all nodes of the cluster
     #[arg(long, value_name = "FILE")]
     pub cluster_secret_file: Option<PathBuf>,
-    /// Super user to create if there are no users at startup
+    /// Super user, created if there are no users at startup; pass it at every start
     #[arg(long, value_name = "NAME", env = "WEIR_ADMIN_USER")]
     pub admin_user: Option<String>,
     /// File with that user's password [default: the WEIR_ADMIN_PASSWORD environment variable]
