@@ -1,6 +1,6 @@
 //! `weir transaction`, on a transaction that is open and on one that hangs.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use client::{Cluster, Options};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -22,15 +22,19 @@ pub(crate) async fn begin(weir: &Weir, id: &'static str) {
         on_delay: None,
     };
     let cluster = Cluster::connect(options).await.unwrap();
-    let connection = cluster.transaction_coordinator(id).await.unwrap();
-    let id = Some(StrBytes::from_static_str(id).into());
+    let (name, id) = (id, Some(StrBytes::from_static_str(id).into()));
     let init = InitProducerIdRequest::default()
         .with_transactional_id(id.clone())
         .with_transaction_timeout_ms(900_000);
-    let mut producer = connection.call(&init).await.unwrap();
-    while producer.error_code != 0 {
-        producer = connection.call(&init).await.unwrap();
-    }
+    // The coordinator may still be loading, or move.
+    let started = Instant::now();
+    let producer = loop {
+        match async { cluster.transaction_coordinator(name).await?.call(&init).await }.await {
+            Ok(producer) if producer.error_code == 0 => break producer,
+            failure => assert!(started.elapsed() < Duration::from_secs(120), "{failure:?}"),
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    };
     let batch = BatchBuilder::new(Codec::None).producer(producer.producer_id.0, producer.producer_epoch, 0);
     let records = batch.transactional().push(0, None, Some(b"open"), &[]).build();
     let topic = TopicProduceData::default()
