@@ -175,6 +175,7 @@ impl State {
     pub fn forget_tombstones(&mut self, before_ms: i64) {
         let is_kept = |slot: &PackedStamp| slot.deleted_s == u32::MAX || i64::from(slot.deleted_s) * 1000 > before_ms;
         self.flush_stamps();
+        self.queued_stamps.shrink_to_fit();
         for shard in &mut self.stamps {
             shard.retain(|_, slot| is_kept(slot));
             shard.shrink_to(shard.len() * 2);
