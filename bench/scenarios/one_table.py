@@ -54,10 +54,10 @@ class Broker:
 
 
 @contextmanager
-def serve(weir: Path, folder: Path) -> Iterator[Broker]:
+def serve(weir: Path, folder: Path, *options: str) -> Iterator[Broker]:
     """Starts a broker, and ends it."""
     command = [str(weir), "serve", "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", "--data-dir", str(folder / "data")]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as process:
+    with subprocess.Popen([*command, *options], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as process:
         try:
             assert process.stdout
             ready = dict(word.split("=", 1) for word in process.stdout.readline().split() if "=" in word)

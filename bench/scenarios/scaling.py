@@ -2,13 +2,12 @@
 
 The sizes alternate, each on a new broker, after a warm-up at the smaller one. Linux only.
 
-Compaction is reported apart: it starts on a timer, during any step, and the smaller table has no closed segment to compact.
+Compaction starts on a timer, during any step, and only the larger table has closed segments to compact. Compare the steps with
+`--no-compaction`, and their sum without it.
 """
 
 import argparse
-import contextlib
 import json
-import os
 import statistics
 import tempfile
 import time
@@ -27,21 +26,6 @@ def expect_count(broker: Broker, query: str, expected: int) -> None:
             raise SystemExit(f"{query} counts {found} rows instead of {expected}")
 
 
-def compaction_cpu(broker: Broker) -> float:
-    """The CPU seconds of the log cleaner's threads so far."""
-    ticks = 0
-    for thread in Path(f"/proc/{broker.pid}/task").iterdir():
-        with contextlib.suppress(OSError):
-            name, _, fields = (thread / "stat").read_text().rpartition(")")
-            ticks += sum(map(int, fields.split()[11:13])) if "weir-cleaner" in name else 0
-    return ticks / os.sysconf("SC_CLK_TCK")
-
-
-def other_cpu(broker: Broker) -> float:
-    """The CPU seconds of all other threads so far."""
-    return broker.cpu() - compaction_cpu(broker)
-
-
 def write_lines(folder: Path, count: int) -> Path:
     """A JSON Lines file whose rows have their key in `id`."""
     rows, lines = folder / "rows", folder / f"{count}.jsonl"
@@ -52,32 +36,31 @@ def write_lines(folder: Path, count: int) -> Path:
     return lines
 
 
-def run(weir: Path, lines: Path, count: int, pause: float) -> dict[str, float]:
+def run(weir: Path, lines: Path, count: int, pause: float, flags: list[str]) -> dict[str, float]:
     """The CPU seconds of each step. An import includes its tool, and recovery includes the broker's startup."""
     with lines.open() as rows:
         email = json.loads(next(rows))["email"]
         matches = 1 + sum(email in row for row in rows)
     indexed, costs = f"users?where=email=%27{email}%27", {}
     with tempfile.TemporaryDirectory() as folder:
-        with serve(weir, Path(folder)) as broker:
-            before = other_cpu(broker)
+        with serve(weir, Path(folder), *flags) as broker:
+            before = broker.cpu()
             tool = broker.run("kv", "import", "users", str(lines), "--key", "id").tool
             expect_count(broker, "users?scan", count)
-            costs["import"], before = tool + other_cpu(broker) - before, other_cpu(broker)
+            costs["import"], before = tool + broker.cpu() - before, broker.cpu()
             broker.run("kv", "add-index", "users", "email")
             expect_count(broker, indexed, matches)
-            costs[BUILD] = other_cpu(broker) - before
+            costs[BUILD] = broker.cpu() - before
             time.sleep(pause)
-            compaction = compaction_cpu(broker)
         # `serve` ends a broker with SIGKILL.
-        with serve(weir, Path(folder)) as broker:
+        with serve(weir, Path(folder), *flags) as broker:
             expect_count(broker, indexed, matches)
-            costs[RECOVERY] = before = other_cpu(broker)
+            costs[RECOVERY] = before = broker.cpu()
             broker.run("view", "create", "latest", "--from", "users")
             broker.run("view", "wait", "latest")
             expect_count(broker, "latest?fresh", count)
-            costs["backfill"] = other_cpu(broker) - before
-            costs["compaction, in all steps"] = compaction + compaction_cpu(broker)
+            costs["backfill"] = broker.cpu() - before
+    costs["all three steps"] = costs["import"] + costs[BUILD] + costs["backfill"]
     return costs
 
 
@@ -88,18 +71,20 @@ def main() -> None:
     parser.add_argument("--rows", type=int, default=2_000_000, help="the larger size; the smaller is a tenth")
     parser.add_argument("--pause", type=float, default=5, help="seconds between the index build and the kill")
     parser.add_argument("--runs", type=int, default=3)
+    parser.add_argument("--no-compaction", action="store_true", help="disable the log cleaner")
     options = parser.parse_args()
+    flags = ["--set", "log.cleaner.enable=false"] if options.no_compaction else []
     few, many = options.rows // 10, options.rows
     with tempfile.TemporaryDirectory() as folder:
         files = {count: write_lines(Path(folder), count) for count in (few, many)}
-        run(options.weir, files[few], few, 0)
-        runs = [{count: run(options.weir, files[count], count, options.pause) for count in files} for _ in range(options.runs)]
+        run(options.weir, files[few], few, 0, flags)
+        runs = [{count: run(options.weir, files[count], count, options.pause, flags) for count in files}
+                for _ in range(options.runs)]
     small, large = ({step: statistics.median(it[count][step] for it in runs) for step in runs[0][count]} for count in files)
     print(f"| CPU µs per row | {few:,} rows | {many:,} rows | Ratio |\n|---|---:|---:|---:|")
     for step in small:
         one, other = small[step] * 1e6 / few, large[step] * 1e6 / many
-        ratio = f"{other / one:.2f}" if one else ""
-        print(f"| {step} | {one:.2f} | {other:.2f} | {ratio} |")
+        print(f"| {step} | {one:.2f} | {other:.2f} | {other / one:.2f} |")
     print(f"\nAt {many:,} rows, the {RECOVERY} takes {large[RECOVERY]:.2f} CPU seconds and an {BUILD} {large[BUILD]:.2f}: "
           f"a ratio of {large[RECOVERY] / large[BUILD]:.2f}")
 
