@@ -46,7 +46,7 @@ part_quick() { cargo_with_clippy test --locked --no-fail-fast; }
 part_rust() {
     local tested=(--exclude=weir-{storage,consensus,node,tables,coordinator,bench})
     size PROPTEST_CASES 64 256
-    check cargo_test "${tested[@]}" --exclude=weir-tests --quiet --lib --test command --test embedded --test remote -- \
+    check cargo_test "${tested[@]}" --exclude=weir-tests --quiet --lib --test={command,embedded,memory,remote} -- \
         --include-ignored --test-threads=$(($(nproc) + 1))
     check cargo_test "${tested[@]}" --quiet --doc
     # `build` leaves this target out, so `lint` does not see its warnings.
