@@ -122,7 +122,7 @@ reasons! {
     Coordinator = "coordinator", "the group coordinator has no such setting";
     GroupProtocol = "group-protocol", "it tunes Kafka's own implementation of share groups";
     JavaTls = "java-tls", "TLS is built in and does not use Java providers, factories or algorithms";
-    Kerberos = "kerberos", "Kerberos (GSSAPI) is not supported";
+    Kerberos = "kerberos", "listeners need no Kerberos tickets, and links get theirs when they connect";
     Logging = "logging", "logging is configured with --log and --log-format";
     MetadataQuorum = "metadata-quorum", "the metadata quorum is built into the node and has no settings";
     Metrics = "metrics", "metrics are served at /metrics on the admin listener";
