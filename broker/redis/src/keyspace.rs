@@ -99,15 +99,28 @@ fn scan(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
 }
 
 pub(crate) fn random_key(rows: &mut dyn Rows, _: &[Bytes], out: &mut Replies) -> Done {
-    let (mut chosen, mut seen) = (None, 0);
-    each_page(rows, |mut keys| {
-        seen += keys.len();
-        if !keys.is_empty() {
-            let index = rand::random_range(0..seen);
-            chosen = (index < keys.len()).then(|| keys.swap_remove(index)).or(chosen.take());
-        }
-        seen < RANDOM_KEY_SAMPLE
-    })?;
-    out.bulk_or_null(chosen.as_deref());
+    let mut random = RandomKey::default();
+    each_page(rows, |keys| random.offer(keys))?;
+    out.bulk_or_null(random.chosen.as_deref());
     Ok(())
+}
+
+/// Chooses uniformly among the keys of a scan's first pages.
+#[doc(hidden)]
+#[derive(Default)]
+pub struct RandomKey {
+    pub chosen: Option<Bytes>,
+    seen: usize,
+}
+
+impl RandomKey {
+    /// Considers a page of keys. Returns whether the sample needs more.
+    pub fn offer(&mut self, mut keys: Vec<Bytes>) -> bool {
+        self.seen += keys.len();
+        let index = rand::random_range(0..self.seen.max(1));
+        if index < keys.len() {
+            self.chosen = Some(keys.swap_remove(index));
+        }
+        self.seen < RANDOM_KEY_SAMPLE
+    }
 }

@@ -10,8 +10,12 @@ mod bitmaps;
 pub mod blocking;
 pub mod collection;
 pub mod commands;
+#[doc(hidden)]
+pub mod connections;
 mod elements;
 mod expiry;
+#[doc(hidden)]
+pub mod failure;
 pub mod flush;
 pub mod glob;
 mod hashes;

@@ -1,8 +1,11 @@
 //! Encodes replies in RESP2 or RESP3.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
+use crate::failure::is_unknown_outcome;
 use crate::memory::{Charge, OUT_OF_MEMORY, SMALL, is_exhausted};
+use crate::parse::reply::first_reply_len;
 use crate::rows::Done;
 use crate::score;
 
@@ -16,6 +19,8 @@ pub use MAX_BYTES as MOST_BYTES;
 pub struct Replies {
     bytes: Vec<u8>,
     charge: Charge,
+    /// If false, no reply reports an unknown outcome, which saves the search for one.
+    may_have_unknown_outcome: bool,
     /// Whether to encode RESP3, which adds maps, nulls and doubles.
     pub is_3: bool,
 }
@@ -60,6 +65,7 @@ impl Replies {
     pub fn clear(&mut self) {
         const MAX_RETAINED_BYTES: usize = 64 << 10;
         self.charge.set(0);
+        self.may_have_unknown_outcome = false;
         match self.bytes.capacity() > MAX_RETAINED_BYTES {
             true => self.bytes = Vec::new(),
             false => self.bytes.clear(),
@@ -67,14 +73,47 @@ impl Replies {
     }
 
     /// Replaces a byte range with already encoded replies.
-    pub fn replace(&mut self, range: std::ops::Range<usize>, with: &[u8]) {
+    pub fn replace(&mut self, range: Range<usize>, with: &[u8]) {
+        self.may_have_unknown_outcome = true;
         self.bytes.splice(range, with.iter().copied());
     }
 
     /// Appends an already encoded reply.
     pub fn append(&mut self, reply: &[u8]) {
+        self.may_have_unknown_outcome |= reply.strip_prefix(b"-").is_some_and(is_unknown_outcome);
         self.bytes.extend_from_slice(reply);
         self.charge.set(self.len());
+    }
+
+    /// Whether a reply reports an [unknown outcome](crate::failure).
+    #[doc(hidden)]
+    #[inline]
+    pub fn has_unknown_outcome(&self) -> bool {
+        self.may_have_unknown_outcome && self.find_unknown_outcome().is_some()
+    }
+
+    /// Removes the first reply that reports an unknown outcome, and all later ones. Returns its message.
+    #[doc(hidden)]
+    #[inline]
+    pub fn cut_at_unknown_outcome(&mut self) -> Option<String> {
+        let reply = self.may_have_unknown_outcome.then(|| self.find_unknown_outcome())??;
+        let message = String::from_utf8_lossy(self.bytes[reply.start + 1..reply.end].trim_ascii_end()).into_owned();
+        self.truncate(reply.start);
+        Some(message)
+    }
+
+    fn find_unknown_outcome(&self) -> Option<Range<usize>> {
+        let mut start = 0;
+        loop {
+            let end = start + first_reply_len(&self.bytes[start..])?;
+            if self.bytes[start..end]
+                .strip_prefix(b"-")
+                .is_some_and(is_unknown_outcome)
+            {
+                return Some(start..end);
+            }
+            start = end;
+        }
     }
 
     /// Appends `+OK`.
@@ -93,6 +132,7 @@ impl Replies {
             true => text.replace(['\r', '\n'], " ").into(),
             false => text.into(),
         };
+        self.may_have_unknown_outcome |= is_unknown_outcome(text.as_bytes());
         self.write_line(b'-', text.as_bytes());
     }
 

@@ -9,6 +9,7 @@ use tables::{BatchPause, Keys, Row};
 
 use crate::collection::Collection;
 use crate::commands::OnRows;
+use crate::failure::{is_temporary, not_executed};
 use crate::layout::{self, stored};
 use crate::lua::{Deadline, Scripts};
 use crate::reply::Replies;
@@ -45,21 +46,21 @@ impl From<&'static str> for Halt {
 impl From<BatchPause> for Halt {
     fn from(pause: BatchPause) -> Self {
         match pause {
-            // The command must be routed to another node.
-            BatchPause::Refused(Error::Elsewhere(_)) => Halt::Pause(pause),
+            // The whole command, script or transaction is routed again, or fails without effect.
+            BatchPause::Refused(ref error) if is_temporary(error) => Halt::Pause(pause),
             BatchPause::Refused(error) => Halt::Error(told(&error).into()),
             pause => Halt::Pause(pause),
         }
     }
 }
 
-/// Formats a table error as a Redis error message, with its error code.
+/// Formats a table error as a Redis error message, with its error code. The command must have had no effect.
 pub fn told(error: &Error) -> String {
-    let code = match error {
-        Error::Full(_) => "OOM",
-        _ => "ERR",
-    };
-    format!("{code} {error}")
+    match error {
+        Error::Full(_) => format!("OOM {error}"),
+        _ if is_temporary(error) => not_executed(error),
+        _ => format!("ERR {error}"),
+    }
 }
 
 /// Whether a read takes part in conflict detection.

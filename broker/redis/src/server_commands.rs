@@ -1,8 +1,9 @@
 //! Server and connection commands (`PING`, `HELLO`, `CLIENT`, `INFO`, `COMMAND`, `CONFIG`), which access no rows.
 
 use std::fmt::Write;
-use std::net::IpAddr;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 
@@ -31,6 +32,25 @@ pub struct Client {
     /// The selected database: a number or a table name.
     pub database: String,
     name: String,
+    #[doc(hidden)]
+    pub details: ClientDetails,
+}
+
+/// What the gateway knows about a connection. It has nothing that changes with every command.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default)]
+pub struct ClientDetails {
+    pub port: u16,
+    /// The broker's end of the socket.
+    pub local: Option<SocketAddr>,
+    pub connected_at: Option<Instant>,
+    /// Empty before the login.
+    pub principal: Arc<str>,
+    /// The numbers of channels and of patterns.
+    pub subscriptions: (usize, usize),
+    pub is_3: bool,
+    /// The node's list of clients does not have the current name yet.
+    pub is_renamed: bool,
 }
 
 impl Client {
@@ -41,18 +61,33 @@ impl Client {
             address,
             database,
             name: String::new(),
+            details: ClientDetails::default(),
         }
     }
 
-    fn describe(&self, is_3: bool) -> String {
-        let Client {
-            id,
-            address,
-            database,
-            name,
-        } = self;
-        let version = if is_3 { 3 } else { 2 };
-        format!("id={id} addr={address}:0 name={name} db={database} resp={version} user=default\n")
+    pub(crate) fn is_subscribed(&self) -> bool {
+        self.details.subscriptions != (0, 0)
+    }
+
+    /// The client's line in `CLIENT INFO` and `CLIENT LIST`.
+    pub(crate) fn describe(&self, is_3: bool) -> String {
+        let Client { id, name, details, .. } = self;
+        let as_field = |text: &str| text.replace(|it: char| it.is_whitespace() || it.is_control(), "_");
+        let user = match details.principal.trim_start_matches("User:") {
+            "" | "ANONYMOUS" => "default",
+            user => user,
+        };
+        let (channels, patterns) = details.subscriptions;
+        format!(
+            "id={id} addr={} laddr={} name={name} age={} flags={} db={} sub={channels} psub={patterns} resp={} user={}\n",
+            SocketAddr::new(self.address, details.port),
+            details.local.map(|it| it.to_string()).unwrap_or_default(),
+            details.connected_at.map_or(0, |it| it.elapsed().as_secs()),
+            if self.is_subscribed() { 'P' } else { 'N' },
+            as_field(&self.database),
+            if is_3 { 3 } else { 2 },
+            as_field(user),
+        )
     }
 
     pub(super) fn set_name(&mut self, name: &[u8]) -> Result<(), Halt> {
@@ -63,6 +98,7 @@ impl Client {
             return Err("ERR Client names cannot contain spaces, newlines or special characters.".into());
         }
         self.name = String::from_utf8_lossy(name).into_owned();
+        self.details.is_renamed = true;
         Ok(())
     }
 }
@@ -223,13 +259,21 @@ pub(super) fn client(context: &mut ServerContext<'_>, args: &[Bytes], out: &mut 
             check_sub_arity("client", args, 1)?;
             out.ok();
         }
-        // `LIST` shows only the calling client.
+        // The gateway serves `LIST` itself, with the other connections.
         b"INFO" | b"LIST" => out.verbatim(&client.describe(out.is_3)),
         b"CACHING" | b"GETREDIR" | b"HELP" | b"KILL" | b"PAUSE" | b"REPLY" | b"TRACKING" | b"TRACKINGINFO"
         | b"UNBLOCK" | b"UNPAUSE" => return Err(unsupported_subcommand("CLIENT", args)),
         _ => return Err(unknown_subcommand("CLIENT", args)),
     }
     Ok(())
+}
+
+/// The subcommands of `PUBSUB` that are not a [listing](crate::connections).
+pub(super) fn pubsub(_: &mut ServerContext<'_>, args: &[Bytes], _: &mut Replies) -> Done {
+    Err(match args[1].to_ascii_uppercase().as_slice() {
+        b"HELP" | b"SHARDCHANNELS" | b"SHARDNUMSUB" => unsupported_subcommand("PUBSUB", args),
+        _ => unknown_subcommand("PUBSUB", args),
+    })
 }
 
 /// The settings that `CONFIG GET` reports. `appendonly` is on because every acknowledged write is on disk.

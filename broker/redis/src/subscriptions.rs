@@ -105,6 +105,22 @@ impl Subscriptions {
         count
     }
 
+    /// The subscribers of a channel, without those of patterns.
+    pub(crate) fn count_by_name(&self, table: &str, channel: &Bytes) -> usize {
+        let (tables, named) = (self.0.read(), (Source::Channel, channel.clone()));
+        tables.get(table).and_then(|it| it.get(&named)).map_or(0, HashMap::len)
+    }
+
+    /// The channels or patterns that have a subscriber.
+    pub(crate) fn names(&self, table: &str, source: Source) -> Vec<Bytes> {
+        let tables = self.0.read();
+        let names = tables.get(table).into_iter().flat_map(BTreeMap::keys);
+        names
+            .filter(|(of, _)| *of == source)
+            .map(|(_, name)| name.clone())
+            .collect()
+    }
+
     /// Delivers a message to all matching subscribers.
     pub fn send(&self, table: &str, message: &Message) {
         self.for_each_subscriber(table, &message.channel, |pattern, inbox| {
@@ -167,6 +183,13 @@ impl Listener {
     /// The number of subscriptions.
     pub fn count(&self) -> usize {
         self.names.len()
+    }
+
+    /// The numbers of channels and of patterns.
+    #[doc(hidden)]
+    pub fn counts(&self) -> (usize, usize) {
+        let patterns = self.names.range((Source::Pattern, Bytes::new())..).count();
+        (self.count() - patterns, patterns)
     }
 
     /// The subscribed names of one kind.

@@ -60,7 +60,7 @@ fn retry_http(broker: &Weir, request: &str, body: &str) -> HttpResponse {
 
 fn redis(client: &mut Client, command: &str) -> String {
     eventually(|| match client.call(command) {
-        answer if answer.contains("ERR") => Err(format!("{command}: {answer}")),
+        answer if answer.contains("ERR") || answer.starts_with("-LOADING") => Err(format!("{command}: {answer}")),
         answer => Ok(answer),
     })
 }

@@ -9,6 +9,7 @@ use weir_network::authentication::{Caller, Credential, IncomingConnection};
 use weir_network::authorization::STALE_ACLS;
 
 use super::commands::{Command, Handler, SessionCommand};
+use super::failure::not_executed;
 use super::parse::Commands;
 use super::reply::Replies;
 use super::rows::Halt;
@@ -110,6 +111,7 @@ impl AccessControl {
             Some(args) => runner.run_server_command(server_commands::hello, &args, out),
             None => out.ok(),
         }
+        runner.update_client_list(out.is_3);
         Ok(true)
     }
 
@@ -125,7 +127,7 @@ impl AccessControl {
             };
         };
         if self.authorizer.has_stale_acls_for(caller) {
-            return Err(Halt::Error(format!("TRYAGAIN {STALE_ACLS}").into()));
+            return Err(Halt::Error(not_executed(STALE_ACLS).into()));
         }
         let no_perm = |denied: Denied| Halt::Error(format!("NOPERM {denied}").into());
         let (command, topic) = (Command::of(args)?, runner.session.topic.name());
@@ -149,6 +151,7 @@ impl AccessControl {
             }
             Handler::Flow(SessionCommand::Reset) => {
                 self.caller = self.connection.as_it_comes();
+                runner.caller.clone_from(&self.caller);
                 return Ok(1);
             }
             // ACLs may have changed since the commands were queued.
@@ -189,7 +192,7 @@ fn required_permissions(command: &Command, args: &[Bytes]) -> &'static [Permissi
         (_, "publish") => &[Permission::Write],
         // All tables share the script cache.
         (_, "script") if args[1].eq_ignore_ascii_case(b"flush") => &[Permission::Read, Permission::Write],
-        (_, "script") | (Handler::Flow(SessionCommand::Subscribe(_)), _) => &[Permission::Read],
+        (_, "script" | "pubsub") | (Handler::Flow(SessionCommand::Subscribe(_)), _) => &[Permission::Read],
         (Handler::Rows(_), _) if !command.flags.contains(&"readonly") => READ_WRITE,
         (Handler::Rows(_) | Handler::Whole(_) | Handler::Flow(SessionCommand::Watch), _) => &[Permission::Read],
         (Handler::Talk(_) | Handler::Flow(_), _) => &[],

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use model::{Error, Result};
 use node::metadata::features::has_level_2;
 use redis_commands::batch_rows::{BatchRows, Effects};
+use redis_commands::connections::is_listing;
 use redis_commands::layout::{self, stored};
 use redis_commands::memory::{Charge, OUT_OF_MEMORY};
 use redis_commands::waiters::{Claim, Serving, Waiter};
@@ -14,13 +15,14 @@ use tables::{BatchPause, CommandBatch, Topic, yield_now};
 use weir_network::audit::Ending;
 
 use super::commands::{Command, Handler};
+use super::failure::unknown_outcome;
 use super::parse::Commands;
 use super::priority::STARVED_AFTER;
 use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, Rows, told};
 use super::runner::{
     BatchInput, COMMAND_TIMEOUT, MAX_BATCH_BYTES, PendingReplies, Runner, TOO_LARGE, TOO_MANY_CONFLICTS,
-    in_doubt_message, notify_served_waiters, with_timeout,
+    notify_served_waiters, with_timeout,
 };
 use super::script_pool::needs_pool;
 use super::server_commands::{Client, ServerContext};
@@ -172,7 +174,7 @@ impl Runner {
                 }
                 Ok(None) => break (1, Some(TOO_MANY_CONFLICTS.to_owned())),
                 Err(error @ (Error::Timeout | Error::Unavailable(_))) if is_wide => {
-                    break (1, Some(in_doubt_message(&error)));
+                    break (1, Some(unknown_outcome(error)));
                 }
                 Err(Error::Elsewhere(_)) => break (0, None),
                 Err(error) if done == 1 => break (1, Some(told(&error))),
@@ -329,7 +331,7 @@ fn execute_commands(
     {
         let args = commands.get(first + done);
         let Ok(command) = Command::of(args) else { break };
-        let needs_new_batch = || command.blocks() || needs_pool(command);
+        let needs_new_batch = || command.blocks() || needs_pool(command) || is_listing(command, args);
         if !matches!(command.does, Handler::Rows(_) | Handler::Talk(_)) || done > 0 && needs_new_batch() {
             break;
         }

@@ -10,9 +10,10 @@ use tokio::time::Instant;
 
 use super::blocked::{BlockedCommand, WaitLocation};
 use super::commands::Command;
+use super::failure::unknown_outcome;
 use super::forward::{BLOCK_COMMAND, Connection, is_wrong_node_error};
 use super::reply::Replies;
-use super::route::IN_DOUBT;
+use super::route::NO_RESPONSE;
 use super::runner::Runner;
 use super::session::MultiQueue;
 use super::watched::WatchedKeys;
@@ -128,7 +129,7 @@ impl Runner {
         }
         let is_unchanged = self.await_internal_commits(&mut reply).await && reply.bytes() == b"*0\r\n";
         if !is_unchanged {
-            out.error(IN_DOUBT);
+            out.error(&unknown_outcome(NO_RESPONSE));
         }
         !is_unchanged
     }

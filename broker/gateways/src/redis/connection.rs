@@ -38,7 +38,7 @@ const MIN_SPARE_BYTES: usize = 4 << 10;
 const YIELD_AFTER: Duration = Duration::from_millis(2);
 /// Replies are written in chunks of this size, so that unread data does not pile up in another buffer.
 const CHUNK_BYTES: usize = 64 << 10;
-/// After a protocol error, input is discarded up to this size and time, so that the client can read the error.
+/// Before the broker closes a connection, it discards input up to this size and time.
 const DRAIN_LIMITS: (usize, Duration) = (64 << 20, Duration::from_secs(5));
 
 #[derive(Debug, thiserror::Error)]
@@ -51,6 +51,8 @@ enum CloseReason {
     Idle,
     #[error("the subscriber is too slow or no longer authorized")]
     SubscriberDropped,
+    #[error("the outcome of a command is unknown: {0}")]
+    UnknownOutcome(String),
     #[error("{0}")]
     Malformed(#[from] Malformed),
     #[error("{0}")]
@@ -89,10 +91,14 @@ struct Connection {
 impl Connection {
     fn new(inner: Arc<GatewayState>, stream: HandedOver) -> Self {
         let id = inner.next_id.fetch_add(1, Relaxed);
-        let client = Client::new(id, stream.address, "0".to_owned());
+        let mut client = Client::new(id, stream.address, "0".to_owned());
+        client.details.port = stream.guest.info().peer.port();
+        client.details.local = Some(stream.guest.info().local);
+        client.details.connected_at = Some(std::time::Instant::now());
         let response_memory = ResponseShare::new(stream.memory.answers.clone(), stream.address);
         let mut runner = Runner::new(inner, client, stream.guest.as_it_comes(), stream.toll.clone());
         runner.responses = Some(response_memory.room());
+        runner.update_client_list(false);
         Connection {
             access: AccessControl::new(&stream.guest, &runner.inner.authorizer),
             response_memory,
@@ -111,11 +117,23 @@ impl Connection {
     async fn run(&mut self, control: &Control) -> CloseReason {
         loop {
             if let Err(ended) = self.serve_once(control).await {
-                if let CloseReason::Malformed(error) = &ended {
-                    self.send_protocol_error(error, control).await;
+                match &ended {
+                    CloseReason::Malformed(error) => self.out.error(&format!("ERR {error}")),
+                    CloseReason::UnknownOutcome(reason) => self.log_unknown_outcome(reason),
+                    _ => return ended,
                 }
+                self.send_last_replies(control).await;
                 return ended;
             }
+        }
+    }
+
+    fn log_unknown_outcome(&self, reason: &str) {
+        let (peer, now) = (self.stream.address, Instant::now().into_std());
+        if let Some(repeated) = self.runner.inner.log_limiter.lock().say(peer, "unknown outcome", now) {
+            // A script can return an error of any length.
+            let reason = format!("{reason:.300}");
+            tracing::warn!(target: LOG_TARGET, %peer, reason, repeated, "Redis connection closed");
         }
     }
 
@@ -139,6 +157,9 @@ impl Connection {
                     }
                     None => self.runner.run(&commands, next, &mut self.out).await,
                 };
+                if self.runner.session.client.details.is_renamed {
+                    self.runner.update_client_list(self.out.is_3);
+                }
                 self.send_replies().await?;
                 if self.runner.waiting.is_some() {
                     let waited = self.wait_while_blocked(control).await;
@@ -328,6 +349,11 @@ impl Connection {
     }
 
     async fn send_replies(&mut self) -> Result<(), CloseReason> {
+        if !self.runner.session.is_forwarded
+            && let Some(reason) = self.out.cut_at_unknown_outcome()
+        {
+            return Err(CloseReason::UnknownOutcome(reason));
+        }
         let replies = self.out.bytes();
         if replies.len() <= CHUNK_BYTES {
             self.stream.write_all(replies).await?;
@@ -345,9 +371,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Sends a protocol error, then drains the input so that the client can read the error before the close.
-    async fn send_protocol_error(&mut self, error: &Malformed, control: &Control) {
-        self.out.error(&format!("ERR {error}"));
+    /// Sends the buffered replies, then drains the input: closing a socket with unread input could discard them.
+    async fn send_last_replies(&mut self, control: &Control) {
         if self.send_replies().await.is_err() || self.stream.shutdown().await.is_err() {
             return;
         }

@@ -8,11 +8,10 @@ use model::{Error, Result};
 use redis_commands::waiters::Serving;
 use tables::{BatchPause, Snapshot};
 
+use super::failure::unknown_outcome;
 use super::reply::Replies;
 use super::rows::told;
-use super::runner::{
-    BatchInput, COMMAND_TIMEOUT, Runner, TOO_LARGE, TOO_MANY_CONFLICTS, in_doubt_message, with_timeout,
-};
+use super::runner::{BatchInput, COMMAND_TIMEOUT, Runner, TOO_LARGE, TOO_MANY_CONFLICTS, with_timeout};
 
 impl Runner {
     /// Runs one command or transaction on `keys`. Returns false, without a reply, if it must be routed again.
@@ -69,7 +68,7 @@ impl Runner {
                     }
                     // Conflict with a concurrent write: retry.
                     Ok(None) => {}
-                    Err(Error::Timeout) => return Ok(Some(in_doubt_message(&Error::Timeout))),
+                    Err(error @ (Error::Timeout | Error::Unavailable(_))) => return Ok(Some(unknown_outcome(error))),
                     Err(error) => return Err(error),
                 },
                 Some(BatchPause::Cold) if !reads => reads = true,

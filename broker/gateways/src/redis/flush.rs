@@ -10,8 +10,9 @@ use redis_commands::scan::LARGEST_PAGE;
 use weir_network::audit::Ending;
 
 use super::commands::{Command, KeyspaceCommand};
+use super::failure::is_unknown_outcome;
 use super::parse::Commands;
-use super::parse::reply::{parse_error, split_array, split_header};
+use super::parse::reply::{parse_error, parse_string, parse_strings, split_array};
 use super::reply::Replies;
 use super::rows::{Done, Halt};
 use super::runner::Runner;
@@ -76,8 +77,10 @@ impl Runner {
         self.audit_flush(if done.is_ok() { Ending::Done } else { Ending::Unknown });
         (self.session.topic, self.session.client.database) = (topic, database);
         done.map_err(|halt| match halt {
-            Halt::Error(error) => Halt::Error(format!("{error}; some keys may remain, so repeat the command").into()),
-            pause => pause,
+            Halt::Error(error) if !is_unknown_outcome(error.as_bytes()) => {
+                Halt::Error(format!("{error}; some keys may remain, so repeat the command").into())
+            }
+            other => other,
         })
     }
 
@@ -104,7 +107,7 @@ impl Runner {
     }
 
     /// Runs one `SCAN` and returns the next cursor and the keys.
-    async fn scan_page(&mut self, cursor: Bytes) -> Result<(Bytes, Vec<Bytes>), Halt> {
+    pub(super) async fn scan_page(&mut self, cursor: Bytes) -> Result<(Bytes, Vec<Bytes>), Halt> {
         let args = ["SCAN".into(), cursor, "COUNT".into(), LARGEST_PAGE.to_string().into()];
         let mut reply = Replies::default();
         match self.forwarder.is_some() {
@@ -130,13 +133,10 @@ fn database_of(table: &str) -> Option<i32> {
 }
 
 fn parse_page(reply: &[u8]) -> Option<(Bytes, Vec<Bytes>)> {
-    let bulk = |reply| split_header(reply)?.1.strip_suffix(b"\r\n").map(Bytes::copy_from_slice);
     let [cursor, keys] = split_array(reply, 2)?[..] else {
         return None;
     };
-    let (count, _) = split_header(keys)?;
-    let keys = split_array(keys, usize::try_from(count).ok()?)?.into_iter().map(bulk);
-    Some((bulk(cursor)?, keys.collect::<Option<_>>()?))
+    Some((parse_string(cursor)?, parse_strings(keys)?))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Forwards commands to other nodes of the cluster, over the Redis protocol.
 //!
-//! Six commands are internal. `WEIR.PART` runs a command on some partitions, and `WEIR.BLOCK` queues a blocked client.
-//! `WEIR.PUBLISH` delivers a message. `WEIR.FOR` sets the database and protocol version of the forwarded
+//! Seven commands are internal. `WEIR.PART` runs a command on some partitions, and `WEIR.BLOCK` queues a blocked client.
+//! `WEIR.PUBLISH` delivers a message, and `WEIR.LIST` lists connections. `WEIR.FOR` sets the database and protocol version of the
 //! commands that follow. `WEIR.OFFSET` returns the state of a key that a client is about to watch, and `WEIR.AT` passes on the watched
 //! state. A node that cannot serve a command replies with [`WRONG_NODE_ERROR`] without executing it and closes the connection, so no later
 //! command is executed either.
@@ -36,8 +36,11 @@ pub(super) const PARTITION_QUERY_COMMAND: &[u8] = b"WEIR.PART";
 pub(super) const BLOCK_COMMAND: &[u8] = b"WEIR.BLOCK";
 /// Delivers a message to the receiving node's subscribers.
 pub(super) const PUBLISH_COMMAND: &[u8] = b"WEIR.PUBLISH";
+/// Requests the receiving node's part of a [listing](super::listing). Earlier releases reject it as an unknown command.
+pub(super) const LIST_COMMAND: &[u8] = b"WEIR.LIST";
 /// Error prefix with which a node rejects a command that another node must serve.
 pub(super) const WRONG_NODE_ERROR: &str = "ELSEWHERE";
+const BROADCAST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Buffer capacity reserved for each read.
 const READ_BYTES: usize = 64 << 10;
 /// How often to check that a node still sends heartbeats while its reply is pending.
@@ -70,7 +73,7 @@ pub(super) struct ForwardOutcome {
 
 impl ForwardOutcome {
     /// Fails the commands whose replies do not fit in memory. Reads are forwarded again after the client has received
-    /// the earlier replies.
+    /// the earlier replies. The connection stays open, because a client that resent the writes would fail again.
     fn fail_out_of_memory(&mut self, commands: &[&[Bytes]]) {
         let (count, doubt) = match commands[self.replies.len()..].iter().all(is_read_only) {
             true => (self.replies.len().max(1), ""),
@@ -118,8 +121,8 @@ impl Forwarder {
         self.connections.insert(node, connection);
     }
 
-    /// Sends commands to all other nodes at the same time, so that a slow one delays no other.
-    pub(super) async fn broadcast(&mut self, database: &str, commands: &[&[Bytes]], time_limit: Duration) {
+    /// Sends commands to all other nodes at the same time, so that a slow one delays no other. A node that fails has no replies.
+    pub(super) async fn broadcast(&mut self, database: &str, commands: &[&[Bytes]]) -> Vec<ForwardOutcome> {
         let mut nodes = self.node.peers().connected();
         nodes.retain(|node| *node != self.node.meta().node_id);
         let open: Vec<_> = nodes
@@ -128,11 +131,14 @@ impl Forwarder {
             .collect();
         let mut requests = Vec::new();
         for (node, open) in open {
-            requests.push(self.send_on_connection(node, open, (database, false), commands, time_limit));
+            requests.push(self.send_on_connection(node, open, (database, false), commands, BROADCAST_TIMEOUT));
         }
-        for (node, (open, _)) in nodes.into_iter().zip(join_all(requests).await) {
+        let mut outcomes = Vec::new();
+        for (node, (open, outcome)) in nodes.into_iter().zip(join_all(requests).await) {
             self.connections.extend(open.map(|connection| (node, connection)));
+            outcomes.push(outcome);
         }
+        outcomes
     }
 
     /// Sends `commands` on `open` or on a new connection. Returns the connection, if it is reusable, and the outcome. A

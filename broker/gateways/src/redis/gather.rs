@@ -1,13 +1,15 @@
-//! `SCAN`, `KEYS` and `DBSIZE` on a table whose partitions are on several nodes. Each node runs the command on a set of them.
+//! `SCAN`, `KEYS`, `DBSIZE` and `RANDOMKEY` on a table whose partitions are on several nodes. Each node reads a set of them.
 //!
 //! A page of `SCAN` comes from one partition, and if possible from the replica that returned its cursor.
 
 use bytes::Bytes;
 use model::Error;
+use redis_commands::keyspace::RandomKey;
 use redis_commands::scan::Scan;
 use tables::{Keys, PartitionSet, Preference, Route};
 
 use super::commands::{Command, Handler, KeyspaceCommand};
+use super::failure::not_executed;
 use super::forward::PARTITION_QUERY_COMMAND;
 use super::keyspace::{MAX_KEYS, Query, TOO_MANY_BYTES, TOO_MANY_KEYS, to_halt};
 use super::parse::reply::{parse_error, split_header};
@@ -60,6 +62,29 @@ impl Runner {
         }
         out.array(count as usize);
         keys.into_iter().for_each(|keys| out.append(keys));
+        Ok(())
+    }
+
+    /// Whether no single leader may have all keys of the selected table.
+    pub(super) fn may_span_nodes(&self) -> bool {
+        let (image, name) = (self.inner.node.image(), self.session.topic.name());
+        self.forwarder.is_some()
+            && !self.session.is_forwarded
+            && image.topic(name).is_some_and(|it| it.partitions.len() > 1)
+    }
+
+    /// Runs `RANDOMKEY` as a series of `SCAN`s.
+    pub(super) async fn gather_random_key(&mut self, out: &mut Replies) -> Result<(), Halt> {
+        self.await_commits(out).await;
+        let (mut random, mut cursor) = (RandomKey::default(), Bytes::from("0"));
+        while !self.session.is_closing {
+            let (next, keys) = self.scan_page(cursor).await?;
+            if !random.offer(keys) || next == "0" {
+                out.bulk_or_null(random.chosen.as_deref());
+                break;
+            }
+            cursor = next;
+        }
         Ok(())
     }
 
@@ -117,7 +142,7 @@ impl Runner {
                 return Ok(replies);
             }
             if !retry.back_off(false).await {
-                return Err("ERR no response from the nodes that have the table; retry the command".into());
+                return Err(not_executed("no response from the nodes that have the table").into());
             }
         }
     }

@@ -9,7 +9,7 @@ use redis_commands::glob::Matcher;
 use redis_commands::layout::{MARK, is_head, shown};
 use redis_commands::memory::{Charge, OUT_OF_MEMORY};
 use redis_commands::scan::{LARGEST_PAGE, Scan};
-use tables::{Keys, Topic, Values};
+use tables::{BatchPause, Keys, Topic, Values};
 
 use super::GatewayState;
 use super::commands::KeyspaceCommand;
@@ -86,7 +86,11 @@ pub(super) fn key_lister(inner: &GatewayState, table: &str) -> impl Fn(u64, usiz
         let page = topic
             .clone()
             .and_then(|topic| tables::block_on(topic.keys(cursor, count)));
-        page.map_err(|error| Halt::Error(told(&error).into()))
+        page.map_err(|error| match error {
+            // Routing again would choose the same node.
+            Error::Elsewhere(reason) => BatchPause::Refused(Error::Unavailable(reason)).into(),
+            error => BatchPause::Refused(error).into(),
+        })
     }
 }
 

@@ -14,6 +14,7 @@ mod flush;
 mod forward;
 mod gather;
 mod keyspace;
+mod listing;
 mod priority;
 mod pubsub;
 mod route;
@@ -32,11 +33,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Instant;
 
-use node::Node;
+use node::{LogLimiter, Node};
+use parking_lot::Mutex;
+use redis_commands::connections::Clients;
 use redis_commands::lua::Scripts;
 use redis_commands::subscriptions::Subscriptions;
 use redis_commands::waiters::Waiters;
-use redis_commands::{commands, number, reply, rows, server_commands};
+use redis_commands::{commands, failure, number, reply, rows, server_commands};
 use server_commands::{Client, ServerContext};
 use tables::{Tables, Topic, Values};
 use weir_network::connection::Control;
@@ -65,11 +68,13 @@ struct GatewayState {
     cluster: Option<Arc<Cluster>>,
     node: Arc<Node>,
     subscriptions: Arc<Subscriptions>,
+    clients: Clients,
     waiters: Arc<Waiters>,
     priorities: priority::PriorityLocks,
     scripts: Scripts,
     script_pool: script_pool::ScriptPool,
     sweeper: sweep::Sweeper,
+    log_limiter: Mutex<LogLimiter>,
     started_at: Instant,
     connections: AtomicUsize,
     next_id: AtomicU64,
@@ -84,6 +89,8 @@ impl Redis {
         auto_create: bool,
         cluster: Option<Arc<Cluster>>,
     ) -> Self {
+        // Each node has its own range of client ids, because `CLIENT LIST` shows them together.
+        let id_range = cluster.as_ref().map_or(0, |_| node.meta().node_id as u64);
         let inner = GatewayState {
             tables,
             authorizer,
@@ -91,14 +98,16 @@ impl Redis {
             cluster,
             node,
             subscriptions: Arc::default(),
+            clients: Clients::default(),
             waiters: Arc::default(),
             priorities: priority::PriorityLocks::default(),
             scripts: Scripts::default(),
             script_pool: script_pool::ScriptPool::default(),
             sweeper: sweep::Sweeper::default(),
+            log_limiter: Mutex::default(),
             started_at: Instant::now(),
             connections: AtomicUsize::new(0),
-            next_id: AtomicU64::new(1),
+            next_id: AtomicU64::new((id_range << 32) + 1),
         };
         Redis { inner: Arc::new(inner) }
     }

@@ -1,7 +1,5 @@
 //! Pub/sub. Messages are not stored. Once the preceding writes are committed, they go to the subscribers on all responsive nodes.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use redis_commands::subscriptions::{Listener, Message, Source};
 
@@ -11,7 +9,6 @@ use super::reply::Replies;
 use super::rows::Halt;
 use super::runner::Runner;
 
-const BROADCAST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Bytes charged per message in addition to its channel and payload.
 const MESSAGE_OVERHEAD: usize = 64;
 
@@ -48,9 +45,7 @@ impl Runner {
             |(_, message): (usize, Message)| [Bytes::from_static(PUBLISH_COMMAND), message.channel, message.text];
         let args: Vec<_> = messages.into_iter().map(args).collect();
         let commands: Vec<&[Bytes]> = args.iter().map(|args| &args[..]).collect();
-        forwarder
-            .broadcast(&self.session.client.database, &commands, BROADCAST_TIMEOUT)
-            .await;
+        forwarder.broadcast(&self.session.client.database, &commands).await;
     }
 
     pub(super) fn subscribe(&mut self, source: Source, args: &[Bytes], out: &mut Replies) -> Result<(), Halt> {

@@ -11,6 +11,7 @@ use redis_commands::layout::stored;
 use tables::{Route, Topic};
 
 use super::commands::{Command, Handler, KeyspaceCommand};
+use super::failure::{not_executed, unknown_outcome};
 use super::forward::{ForwardOutcome, KEY_STATE_COMMAND, WRONG_NODE_ERROR, is_read_only};
 use super::parse::Commands;
 use super::parse::reply::split_array;
@@ -26,10 +27,8 @@ use crate::service::Retry;
 /// Maximum commands routed together.
 const MAX_COMMANDS_PER_GROUP: usize = 1_000;
 
-pub(super) const IN_DOUBT: &str =
-    "ERR no response from the partition leader; the data may have been written, so check before retrying";
-
-const NO_LEADER: &str = "ERR the key's partition has no leader; a majority of its replicas must be running";
+pub(super) const NO_RESPONSE: &str = "no response from the partition leader";
+const NO_LEADER: &str = "the key's partition has no leader; a majority of its replicas must be running";
 
 /// Consecutive commands that the same node executes.
 #[derive(Debug)]
@@ -139,7 +138,7 @@ impl Runner {
                         Some(reply) if outcome.replies.len() == commands.len() => {
                             return self.relay_exec_reply(queue, reply, out).await;
                         }
-                        _ if outcome.is_in_doubt => return out.error(IN_DOUBT),
+                        _ if outcome.is_in_doubt => return out.error(&unknown_outcome(NO_RESPONSE)),
                         _ => {}
                     }
                 }
@@ -293,7 +292,7 @@ impl Runner {
                     Route::Nowhere => {}
                 }
                 if !retry.back_off(false).await {
-                    return Err(NO_LEADER.into());
+                    return Err(not_executed(NO_LEADER).into());
                 }
             }
         }
@@ -344,7 +343,7 @@ impl Runner {
         for index in first..commands.len().min(first + MAX_COMMANDS_PER_GROUP) {
             let args = commands.get(index);
             let Ok(command) = Command::of(args) else { break };
-            if !command.is_on_rows() || group.count > 0 && (command.blocks() || command.is_flush()) {
+            if !command.is_on_rows() || group.count > 0 && (command.blocks() || command.lists_keys()) {
                 break;
             }
             let keys = self.routing_keys(command, args);
@@ -420,14 +419,13 @@ impl Runner {
         outcome.replies.iter().for_each(|reply| out.append(reply));
         let done = outcome.replies.len();
         // Read-only commands are retried until the deadline.
-        if outcome.is_in_doubt && (retry.is_exhausted() || !commands[done..].iter().all(is_read_only)) {
-            // One error per in-doubt command, because the client matches replies by position.
-            for args in &commands[done..] {
-                out.error(match is_read_only(args) {
-                    true => "ERR no response from the node that serves the key; retry the command",
-                    false => IN_DOUBT,
-                });
-            }
+        let only_reads = || commands[done..].iter().all(is_read_only);
+        if outcome.is_in_doubt && (retry.is_exhausted() || !only_reads()) {
+            let error = match only_reads() {
+                true => not_executed(NO_RESPONSE),
+                false => unknown_outcome(NO_RESPONSE),
+            };
+            (done..commands.len()).for_each(|_| out.error(&error));
             return Some(commands.len());
         }
         (done > 0).then_some(done)
@@ -481,7 +479,7 @@ impl Runner {
     async fn back_off(&mut self, retry: &mut Retry, out: &mut Replies) -> bool {
         let again = !self.session.is_closing && retry.back_off(false).await;
         if !again && !self.session.is_closing {
-            out.error(NO_LEADER);
+            out.error(&not_executed(NO_LEADER));
         }
         again
     }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::{Error, Result};
 use redis_commands::blocking::patience;
+use redis_commands::connections::is_listing;
 use redis_commands::subscriptions::Message;
 use redis_commands::waiters::Claim;
 use tables::{LedPartitions, Settling};
@@ -20,6 +21,7 @@ use weir_network::quotas::ByteThrottle;
 
 use super::blocked::BlockedCommand;
 use super::commands::{Command, Handler, ServerHandler, SessionCommand};
+use super::failure::{not_executed, unknown_outcome};
 use super::forward::Forwarder;
 use super::parse::Commands;
 use super::pubsub::PendingMessages;
@@ -86,7 +88,7 @@ pub(super) fn notify_served_waiters(claims: Vec<Claim>, outcome: Result<(), &Err
         match outcome {
             Ok(()) => claim.deliver(),
             Err(Error::Elsewhere(_)) => claim.release(),
-            Err(error) => claim.fail(&in_doubt_message(error)),
+            Err(error) => claim.fail(&unknown_outcome(error)),
         }
     }
 }
@@ -135,7 +137,7 @@ impl Runner {
             let mut next = first;
             while next < commands.len() && out.len() < MAX_BATCH_BYTES && !self.session.is_closing {
                 next += self.dispatch(commands, next, out).await;
-                if self.waiting.is_some() || self.published.bytes > MAX_BATCH_BYTES {
+                if self.waiting.is_some() || self.published.bytes > MAX_BATCH_BYTES || out.has_unknown_outcome() {
                     break;
                 }
             }
@@ -183,6 +185,14 @@ impl Runner {
                 let timeout = Duration::from_millis(ms as u64);
                 return usize::from(Box::pin(self.run_blocking_command(command, args, timeout, out)).await);
             }
+            if let [name, principal, args @ ..] = args
+                && name == forward::LIST_COMMAND
+                && self.session.is_forwarded
+            {
+                let items = Box::pin(self.list_locally(principal.clone(), args)).await;
+                reply_if_error(items.map(|items| out.append(items.bytes())), out);
+                return 1;
+            }
             if self.handle_internal_command(args, out) {
                 return 1;
             }
@@ -213,6 +223,10 @@ impl Runner {
         }
         let done = match (command.does, &mut self.session.queue) {
             _ if command.is_flush() => Box::pin(self.flush(command, args, out)).await,
+            (Handler::Talk(_), None) if is_listing(command, args) => {
+                Box::pin(self.run_listing(args, out)).await;
+                return 1;
+            }
             (Handler::Talk(handler), None) if needs_pool(command) => {
                 Box::pin(self.run_slow_server_command(handler, args, out)).await
             }
@@ -220,6 +234,9 @@ impl Runner {
             (Handler::Talk(handler), None) if self.forwarder.is_some() || reads_view => {
                 self.run_server_command(handler, args, out);
                 return 1;
+            }
+            (Handler::Rows(_), None) if command.name == "randomkey" && self.may_span_nodes() => {
+                Box::pin(self.gather_random_key(out)).await
             }
             (Handler::Rows(_), None) if self.forwarder.is_some() => {
                 return Box::pin(self.run_in_cluster(commands, first, out)).await;
@@ -247,7 +264,14 @@ impl Runner {
                 }
                 Box::pin(keyspace::run(kind, args, &self.session.topic, out)).await
             }
-            (Handler::Flow(flow), _) => Box::pin(self.run_session_command(flow, args, out)).await,
+            (Handler::Flow(flow), _) => {
+                use SessionCommand::{Hello, Reset, Select, Subscribe, Unsubscribe};
+                let done = Box::pin(self.run_session_command(flow, args, out)).await;
+                if matches!(flow, Hello | Reset | Select | Subscribe(_) | Unsubscribe(_)) {
+                    self.update_client_list(out.is_3);
+                }
+                done
+            }
         };
         if done.is_err() && !matches!(command.does, Handler::Flow(_)) {
             self.abort_multi();
@@ -289,6 +313,7 @@ impl Runner {
                 session.client.database = database;
                 session.is_forwarded = true;
                 out.is_3 = version == "3";
+                self.update_client_list(out.is_3);
             }
             [name, key, state] if name == forward::WATCH_STATE_COMMAND => {
                 let push = |state| session.watched.push(&session.topic, key, KeyState::decode(state));
@@ -320,8 +345,8 @@ impl Runner {
         }
     }
 
-    /// Waits until everything that the buffered replies depend on is committed. If a read cannot be confirmed, one
-    /// error replaces all replies and the session closes; the caller must then append no further reply.
+    /// Waits until everything that the buffered replies depend on is committed. If the outcome of a command is
+    /// unknown, the session closes; the caller must then append no further reply.
     pub(super) async fn await_commits(&mut self, out: &mut Replies) {
         // Newest first: waiting for the last batch covers the earlier ones.
         while let Some(batch) = self.uncommitted.pop() {
@@ -346,13 +371,14 @@ impl Runner {
         if let Err(error) = result {
             self.fail_all(error, out);
         }
+        self.session.is_closing |= out.has_unknown_outcome();
     }
 
     /// Like [`Self::await_commits`], for the gateway's own commands. The client's commands must have committed before
     /// these ran. If `replies` cannot be confirmed, returns false and keeps the session open.
     pub(super) async fn await_internal_commits(&mut self, replies: &mut Replies) -> bool {
         self.await_commits(replies).await;
-        let is_unconfirmed = self.unconfirmed.take().is_some();
+        let is_unconfirmed = self.unconfirmed.take().is_some() || replies.has_unknown_outcome();
         self.session.is_closing &= !is_unconfirmed;
         !is_unconfirmed
     }
@@ -390,12 +416,9 @@ impl Runner {
         true
     }
 
+    /// Also closes the connection for a batch that a new leader has discarded: later commands may have seen its writes.
     fn fail_replies(&mut self, replies: Range<usize>, count: usize, error: &Error, out: &mut Replies) {
-        let message = match error {
-            // A new leader discarded the batch, so it is known not to have been applied.
-            Error::Elsewhere(_) => told(error),
-            _ => in_doubt_message(error),
-        };
+        let message = unknown_outcome(error);
         let mut errors = Replies::default();
         (0..count).for_each(|_| errors.error(&message));
         self.published.discard(replies.start);
@@ -405,11 +428,7 @@ impl Runner {
     /// Replaces all replies with one error and closes the session, because any of them may be wrong.
     fn fail_all(&mut self, error: Error, out: &mut Replies) {
         out.truncate(0);
-        match error {
-            // The error concerns only the reads. Writes may have committed before the leader change.
-            Error::Elsewhere(_) => out.error(LEADER_CHANGED),
-            _ => out.error(&in_doubt_message(&error)),
-        }
+        out.error(&unknown_outcome(&error));
         self.session.is_closing = true;
         self.unconfirmed = Some(error);
     }
@@ -420,14 +439,6 @@ pub(super) const TOO_LARGE: &str = "ERR command or transaction too large: at mos
 
 pub(super) const TOO_MANY_CONFLICTS: &str =
     "ERR too many conflicts with concurrent writes to these keys; retry the command";
-
-const LEADER_CHANGED: &str = "ERR the partition leader changed before the reply was sent; the data may have been written, so check \
-                         before retrying";
-
-/// The error message for an appended write, which may still commit.
-pub(super) fn in_doubt_message(error: &Error) -> String {
-    told(error) + "; the data may have been written, so check before retrying"
-}
 
 /// Whether running a command twice has the same effect as running it once.
 fn is_retriable(args: &[Bytes]) -> bool {
@@ -441,7 +452,7 @@ pub(super) fn reply_if_error(result: Result<(), Halt>, out: &mut Replies) {
     match result {
         Ok(()) => {}
         Err(Halt::Error(error)) => out.error(&error),
-        Err(Halt::Pause(_)) => out.error("ERR the table is unavailable; retry the command"),
+        Err(Halt::Pause(_)) => out.error(&not_executed("the table is unavailable")),
     }
 }
 

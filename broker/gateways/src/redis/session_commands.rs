@@ -24,7 +24,7 @@ impl Runner {
             (SessionCommand::Multi, None) => session.queue = Some(MultiQueue::default()),
             (SessionCommand::Exec, None) => return Err("ERR EXEC without MULTI".into()),
             (SessionCommand::Discard, None) => return Err("ERR DISCARD without MULTI".into()),
-            (SessionCommand::Exec, Some(queue)) => {
+            (SessionCommand::Exec, Some(mut queue)) => {
                 let watched = std::mem::take(&mut session.watched);
                 if queue.is_aborted {
                     return Err("EXECABORT Transaction discarded because of previous errors.".into());
@@ -35,6 +35,7 @@ impl Runner {
                 if watched.keys.iter().any(|(of, ..)| of.name() != session.topic.name()) {
                     return Err("EXECABORT Transaction discarded because it watches keys in another database".into());
                 }
+                self.run_queued_listings(&mut queue, out.is_3).await?;
                 if queue.commands.iter().any(|(command, _)| command.is_flush()) {
                     self.audit_flush(Ending::Unknown);
                 }
@@ -52,7 +53,8 @@ impl Runner {
                     return Ok(());
                 }
                 let Client { id, address, .. } = self.session.client;
-                let client = Client::new(id, address, "0".to_owned());
+                let mut client = Client::new(id, address, "0".to_owned());
+                client.details = self.session.client.details.clone();
                 self.session = Session::new(self.inner.topic(&client.database), client);
                 out.is_3 = false;
                 out.simple("RESET");

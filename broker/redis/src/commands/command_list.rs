@@ -341,6 +341,7 @@ pub static COMMANDS: &[Command] = &[
     keyless_command("time", 1, SERVER, Handler::Talk(server_commands::time)),
     keyless_command("auth", -2, SESSION, Handler::Talk(server_commands::auth)),
     keyless_command("client", -2, SESSION, Handler::Talk(server_commands::client)),
+    keyless_command("pubsub", -2, SESSION, Handler::Talk(server_commands::pubsub)),
     keyless_command("command", -1, SERVER, Handler::Talk(server_commands::command)),
     keyless_command("config", -2, SESSION, Handler::Talk(server_commands::config)),
     keyless_command("info", -1, &["loading", "stale"], Handler::Talk(server_commands::info)),

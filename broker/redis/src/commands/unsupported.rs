@@ -29,10 +29,6 @@ const UNSUPPORTED: &[(&str, &str)] = &[
         "spublish ssubscribe sunsubscribe",
         "sharded channels are out of scope; use PUBLISH and SUBSCRIBE",
     ),
-    (
-        "pubsub",
-        "each node knows only its own subscribers, so listing them is out of scope",
-    ),
 ];
 /// Cluster commands get Redis' own error, from which clients detect a standalone server.
 const CLUSTER_COMMANDS: &str = "asking cluster readonly readwrite";

@@ -1,6 +1,6 @@
 //! Parses the replies to forwarded and internal commands.
 
-use bytes::Buf;
+use bytes::{Buf, Bytes};
 
 use crate::number;
 use crate::rows::Halt;
@@ -21,6 +21,17 @@ pub fn parse_error(reply: &[u8]) -> Option<Halt> {
 pub fn split_array(reply: &[u8], count: usize) -> Option<Vec<&[u8]>> {
     let mut rest = reply.strip_prefix(format!("*{count}\r\n").as_bytes())?;
     (0..count).map(|_| rest.split_off(..first_reply_len(rest)?)).collect()
+}
+
+/// Parses a bulk string.
+pub fn parse_string(reply: &[u8]) -> Option<Bytes> {
+    split_header(reply)?.1.strip_suffix(b"\r\n").map(Bytes::copy_from_slice)
+}
+
+/// Parses an array of bulk strings.
+pub fn parse_strings(reply: &[u8]) -> Option<Vec<Bytes>> {
+    let count = usize::try_from(split_header(reply)?.0).ok()?;
+    split_array(reply, count)?.into_iter().map(parse_string).collect()
 }
 
 /// The length of the first reply in `bytes`, or `None` if it is incomplete.

@@ -23,7 +23,7 @@ use crate::layout::{head, stored};
 use crate::reply::Replies;
 pub use serving::Serving;
 
-const WRITER_GONE: &str = "ERR the connection that served this command has ended; an element may have been removed";
+const WRITER_GONE: &str = "the connection that served this command has ended";
 
 /// The waiters for one key, ordered by awaited type and then arrival. Each has the index of this key among its awaited
 /// keys.
@@ -220,7 +220,7 @@ impl Drop for Claim {
                 Outcome::Served => State::Served(std::mem::take(&mut self.reply)),
                 Outcome::Unknown => {
                     let mut reply = Replies::default();
-                    reply.error(WRITER_GONE);
+                    reply.error(&crate::failure::unknown_outcome(WRITER_GONE));
                     State::Served(reply)
                 }
             };

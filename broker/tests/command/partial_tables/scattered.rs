@@ -193,6 +193,10 @@ fn check_redis(brokers: &[Weir]) {
     clients.iter_mut().for_each(|client| _ = redis(client, "SELECT p"));
     assert_eq!(redis(&mut clients[0], "DBSIZE"), format!(":{ROWS}"));
     let keys = redis(&mut clients[0], "KEYS r*");
+    for client in &mut clients {
+        let random = redis(client, "RANDOMKEY");
+        assert!(keys.split(' ').any(|key| key == random), "{random}");
+    }
     assert_eq!(keys.split(' ').count(), ROWS);
     assert_eq!(keys.split(' ').map(str::to_owned).collect::<BTreeSet<_>>(), all_keys());
     let (mut found, mut cursor) = (BTreeSet::new(), "0".to_owned());

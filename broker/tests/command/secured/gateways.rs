@@ -240,6 +240,28 @@ fn gateways_audit_only_table_admin_operations() {
 }
 
 #[test]
+fn redis_users_list_only_their_own_connections() {
+    let broker = SecuredBroker::start(&ACL_SETTINGS);
+    let mut wires = ["alice", "alice", "bob"].map(|user| {
+        let mut wire = BufReader::new(broker.plain("LOGIN"));
+        let login = format!("AUTH {user} {user}-secret");
+        assert_eq!(redis(&mut wire, &[&login, "PUBSUB CHANNELS"], 2), ["+OK", "-NOPERM"]);
+        wire
+    });
+    let users = |wire: &mut BufReader<Conn>| {
+        redis(wire, &["CLIENT LIST"], 1);
+        let user = |line: std::io::Result<String>| Some(line.unwrap().split_once(" user=")?.1.to_owned());
+        wire.lines().map_while(user).collect::<Vec<_>>()
+    };
+    assert_eq!(users(&mut wires[0]), ["alice", "alice"]);
+    assert_eq!(users(&mut wires[2]), ["bob"]);
+    assert_eq!(
+        users(&mut BufReader::new(broker.plain("OPEN"))),
+        ["alice", "alice", "bob", "default"]
+    );
+}
+
+#[test]
 fn quotas_apply_to_http_and_redis() {
     let broker = SecuredBroker::start(&["quota.window.num=100"]);
     let large = "1".repeat(500_000);

@@ -34,7 +34,7 @@ fn redis_commands_do_not_block_on_frozen_node() {
         (read.join().unwrap(), written)
     });
     let forwarded_in = begun.elapsed();
-    let published: Vec<_> = (0..10).map(|_| writer.redis(&["PUBLISH", "c", "m"])).collect();
+    let published: Vec<_> = (0..10).map(|_| reader.redis(&["PUBLISH", "c", "m"])).collect();
     let published_in = begun.elapsed() - forwarded_in;
     cluster.resume(frozen);
 
@@ -48,7 +48,7 @@ fn redis_commands_do_not_block_on_frozen_node() {
         // The node learned of the new leader before forwarding the write.
         Ok(answer) => assert_eq!((&*answer, &*count), (":2", "2")),
         Err(error) => {
-            assert!(error.to_string().contains("may have been written"), "{error}");
+            assert_eq!(error.kind(), std::io::ErrorKind::UnexpectedEof, "{error}");
             assert!(count == "1" || count == "2", "{count}");
         }
     }
