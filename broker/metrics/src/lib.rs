@@ -4,15 +4,17 @@
 //! scrape time. Event counters use handles from the `metrics` crate (`instruments`). Components that already track
 //! their state (logs, groups) implement [`Collector`].
 //!
-//! Names are `weir_*`, in base units (seconds, bytes); counters end in `_total`.
+//! Names are `weir_*`, in base units (seconds, bytes); counters end in `_total`. Kafka's names are optional (`kafka_names`).
 
 #![forbid(unsafe_code)]
 
 mod histogram;
 mod instruments;
+mod kafka_names;
 mod limits;
 mod network;
 mod process;
+mod quantiles;
 mod requests;
 mod sharded;
 mod text;
@@ -20,6 +22,7 @@ mod text;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
+use weir_wire::versions::APIS;
 
 pub use histogram::Histogram;
 pub use limits::{Limit, LimitCounters};
@@ -68,6 +71,14 @@ impl Metrics {
         self.collectors.write().push(collector);
     }
 
+    /// Also exports metrics under Kafka's names.
+    #[doc(hidden)]
+    pub fn enable_kafka_names(&self) {
+        self.requests
+            .recent
+            .get_or_init(|| APIS.iter().map(|_| Default::default()).collect());
+    }
+
     /// Renders all metrics in the Prometheus text format.
     pub fn render(&self) -> String {
         let mut out = TextWriter::default();
@@ -82,7 +93,11 @@ impl Metrics {
         for collector in collectors {
             collector.collect(&mut out);
         }
-        out.finish()
+        let mut text = out.finish();
+        if self.requests.recent.get().is_some() {
+            text += &kafka_names::render(&text);
+        }
+        text
     }
 }
 

@@ -27,6 +27,9 @@ pub(super) fn collect(out: &mut TextWriter) {
     {
         collect_stat(out, &stat);
     }
+    if let Ok(io) = fs::read_to_string("/proc/self/io") {
+        collect_io(out, &io);
+    }
     if let Ok(open) = fs::read_dir("/proc/self/fd") {
         // Exclude the descriptor used to list the directory.
         let open = open.count().saturating_sub(1) as u64;
@@ -67,6 +70,19 @@ fn collect_memory(out: &mut TextWriter, status: &str) {
         if let Some(bytes) = field_bytes(status, field) {
             out.gauge(name, help, bytes);
         }
+    }
+}
+
+fn collect_io(out: &mut TextWriter, io: &str) {
+    let field = |name: &str| {
+        io.lines()
+            .find_map(|line| line.strip_prefix(name)?.trim().parse::<u64>().ok())
+    };
+    if let Some((read, written)) = field("read_bytes:").zip(field("write_bytes:")) {
+        let help = "Bytes that the process read from disks, without page cache hits.";
+        out.counter("weir_disk_read_bytes_total", help, read);
+        let help = "Bytes that the process wrote or queued for writing to disks.";
+        out.counter("weir_disk_written_bytes_total", help, written);
     }
 }
 

@@ -82,3 +82,29 @@ fn a_scrape_sums_the_shards_of_all_threads() {
         assert!(text.lines().any(|it| it == line), "{line} is not in {text}");
     }
 }
+
+#[test]
+fn kafka_names_repeat_the_values_only_if_enabled() {
+    let metrics = Metrics::default();
+    metrics.register(Arc::new(Logs));
+    assert!(!metrics.render().contains("kafka_"));
+    metrics.enable_kafka_names();
+    let fetch = versions::position(1).unwrap();
+    metrics.requests.answered(fetch, true, Duration::from_millis(500));
+    // Size, correlation id and throttle time; the error code; session id and topic count.
+    let frame = [&[0; 12][..], &70_i16.to_be_bytes(), &[0; 8]].concat();
+    metrics
+        .requests
+        .count_error_codes(fetch, 7, &weir_wire::Response::whole(frame.into()));
+    let text = metrics.render();
+    for line in [
+        r#"weir_response_errors_total{api="Fetch",error="FETCH_SESSION_ID_NOT_FOUND"} 1"#,
+        r#"kafka_network_requestmetrics_errors_total{request="Fetch",error="FETCH_SESSION_ID_NOT_FOUND"} 1"#,
+        r#"kafka_network_requestmetrics_requests_total{request="FetchConsumer"} 1"#,
+        r#"kafka_network_requestmetrics_totaltimems{request="FetchConsumer",quantile="0.50"} 499.712"#,
+        r#"kafka_log_log_size{topic="a\"b\\c\n",partition="0"} 7"#,
+    ] {
+        assert!(text.lines().any(|it| it == line), "{line} is not in {text}");
+    }
+    assert_eq!(text.matches("error=").count(), 2);
+}

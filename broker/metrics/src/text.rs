@@ -111,7 +111,7 @@ impl TextWriter {
         }
     }
 
-    fn write_line(&mut self, rest: std::fmt::Arguments<'_>) {
+    pub(super) fn write_line(&mut self, rest: std::fmt::Arguments<'_>) {
         writeln!(self.text, "{rest}").expect("writing to a String cannot fail");
     }
 }

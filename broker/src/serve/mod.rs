@@ -14,6 +14,7 @@ mod ephemeral;
 mod error;
 mod file_permissions;
 mod gateways;
+mod kafka_metrics;
 mod listen;
 mod listener_security;
 mod log_dir_metrics;
@@ -30,6 +31,7 @@ mod signals;
 mod sockets;
 mod systemd;
 mod tiering;
+mod topic_metrics;
 mod watchdog;
 
 use std::sync::Arc;
@@ -241,6 +243,7 @@ async fn serve(
         coordinators.clone(),
     )));
     metrics.register(Arc::new(node_metrics::TablesCollector(tables.clone())));
+    kafka_metrics::start(&context, &server, &metrics);
     metrics.register(context.rejected_records.clone());
     if let Some(cluster) = &cluster {
         metrics.register(Arc::new(cluster_metrics::ClusterCollector(node.clone())));

@@ -131,6 +131,7 @@ impl Collector for NodeCollector {
         let help = "Partitions that are fully or partly out of service.";
         out.gauge("weir_partitions_out_of_service", help, out_of_service as f64);
         self.collect_cleaner(out);
+        super::topic_metrics::collect(self.node.traffic(), MAX_SERIES, out);
         super::ring_metrics::collect(&self.node, out);
         super::remote_metrics::collect(&self.node, out);
         let (flusher, scrub) = (self.node.flusher(), self.node.scrubber().counters());

@@ -9,7 +9,7 @@ use crate::harness::Weir;
 const SERIES: &str = include_str!("metrics.txt");
 
 /// Strips the value from a scraped line. Returns `None` for request durations other than Produce, which appear only
-/// after their API is called.
+/// after their API is called, and for error codes, which depend on timing.
 fn strip_value(line: &str) -> Option<String> {
     if line.starts_with('#') {
         return Some(line.to_owned());
@@ -17,6 +17,7 @@ fn strip_value(line: &str) -> Option<String> {
     let (series, value) = line.rsplit_once(' ').unwrap();
     assert!(value.parse::<f64>().is_ok(), "{line}");
     let is_there = !series.starts_with("weir_request_duration_seconds") || series.contains("api=\"Produce\"");
+    let is_there = is_there && !series.starts_with("weir_response_errors_total");
     is_there.then(|| series.replace(env!("CARGO_PKG_VERSION"), "VERSION"))
 }
 

@@ -8,6 +8,7 @@
 #![forbid(unsafe_code)]
 
 pub mod codec_gaps;
+mod error_codes;
 pub mod fetch_response;
 pub mod header;
 pub mod produce;
@@ -18,6 +19,8 @@ pub mod versions;
 pub mod writer;
 
 pub use client::{reader, schema};
+#[doc(hidden)]
+pub use error_codes::error_name;
 pub use header::{HeaderError, RequestHeader};
 pub use reader::DecodeError;
 pub use response::{BodyWriter, EncodeError, Part, Response};

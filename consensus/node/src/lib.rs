@@ -89,6 +89,12 @@ pub mod tiering {
     pub use remote;
 }
 
+/// Bytes, records and requests per topic.
+#[doc(hidden)]
+pub mod traffic {
+    pub use crate::store::partition::traffic::{Counter, NodeTraffic, Sums, Traffic};
+}
+
 /// Detection of work that does not advance.
 #[doc(hidden)]
 pub mod watchdog {

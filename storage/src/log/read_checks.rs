@@ -105,8 +105,10 @@ impl LogReader {
         first: &BatchHeader,
         bytes: Range<u64>,
         reach: u64,
+        mut visit: impl FnMut(&BatchHeader),
     ) -> Result<(u64, i64), LogError> {
         self.verify_header(segment, bytes.start, first.base_offset, first)?;
+        visit(first);
         let rest = bytes.start + first.size() as u64..reach.min(bytes.end);
         let mut walk = HeaderWalk::full_scan(segment.file().clone(), rest)
             .with_batch_size_hint(first)
@@ -114,6 +116,7 @@ impl LogReader {
         let mut next = first.next_offset();
         while let Some((position, header)) = self.next_header(segment, &mut walk, next)? {
             self.verify_header(segment, position, next, &header)?;
+            visit(&header);
             next = header.next_offset();
         }
         Ok((walk.position(), next))
@@ -169,7 +172,7 @@ impl LogReader {
     }
 
     /// Like [`Self::verify_stamps`], and visits each header that is read, including some outside the range.
-    fn verify_and_visit_headers(
+    pub(super) fn verify_and_visit_headers(
         &self,
         segment: &Segment,
         bytes: Range<u64>,

@@ -42,7 +42,7 @@ impl LogReader {
             return Ok(None);
         };
         if verifies {
-            fetched.next_offset = Some(self.verify_slice(&segments, &fetched.slice, from)?);
+            self.verify_fetched(&segments, &mut fetched, from)?;
         }
         if self.has_aborts() {
             let until = self.fetch_end_offset(&segments, &fetched)?.min(stable.offset);

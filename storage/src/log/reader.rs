@@ -69,6 +69,16 @@ pub struct Fetched {
     pub(super) next_offset: Option<i64>,
     /// Where the first batch begins.
     pub(super) start: LogPosition,
+    pub(super) record_count: u64,
+}
+
+impl Fetched {
+    /// The records in the batches. They are counted while their headers are verified, so only by [`LogReader::fetch_checked`],
+    /// [`LogReader::fetch_verified`] and [`LogReader::fetch_stable`].
+    #[doc(hidden)]
+    pub fn record_count(&self) -> u64 {
+        self.record_count
+    }
 }
 
 impl Slice {
@@ -286,32 +296,41 @@ impl LogReader {
     /// As [`Self::fetch`], but each batch is read and verified first: see [`Self::suspected`].
     pub fn fetch_verified(&self, from: i64, limit: LogPosition, max_bytes: u64) -> Result<Option<Fetched>, LogError> {
         let segments = self.segments();
-        let fetched = self.fetch_in_range(&segments, from, limit, max_bytes, VerifyLevel::Start)?;
-        if let Some(fetched) = &fetched {
-            self.verify_slice(&segments, &fetched.slice, from)?;
+        let mut fetched = self.fetch_in_range(&segments, from, limit, max_bytes, VerifyLevel::Start)?;
+        if let Some(fetched) = &mut fetched {
+            self.verify_fetched(&segments, fetched, from)?;
         }
         Ok(fetched)
     }
 
-    /// Reads and verifies the batches of `slice`, and returns the offset after them.
-    pub(super) fn verify_slice(&self, segments: &[Arc<Segment>], slice: &Slice, from: i64) -> Result<i64, LogError> {
-        let Slice { file, position, len } = slice;
+    /// Reads and verifies the fetched batches, and sets their record count and the offset after them.
+    pub(super) fn verify_fetched(
+        &self,
+        segments: &[Arc<Segment>],
+        fetched: &mut Fetched,
+        from: i64,
+    ) -> Result<(), LogError> {
+        let Slice { file, position, len } = &fetched.slice;
         let index = segments.iter().rposition(|s| Arc::ptr_eq(s.file(), file));
         let index = index.expect("the slice comes from these segments");
         let end_offset = segments.get(index + 1).map_or(i64::MAX, |next| next.base_offset());
         let (segment, chunk) = (&segments[index], VERIFY_CHUNK_BYTES.min(*len) as usize);
         let mut batches = BatchReader::from_position(segment.clone(), *position, end_offset, chunk);
-        let mut next = end_offset;
+        let (mut next, mut records) = (end_offset, 0);
         while batches.position() < position + len {
             match batches.next(self)? {
-                NextBatch::Batch { header, .. } => next = header.next_offset(),
+                NextBatch::Batch { header, .. } => {
+                    next = header.next_offset();
+                    records += header.record_count.max(0) as u64;
+                }
                 NextBatch::End => break,
                 NextBatch::Corrupt(Corruption { reason, .. }, at) => {
                     return Err(self.report_corruption(segment, at.position, at.offset.max(from), reason));
                 }
             }
         }
-        Ok(next)
+        (fetched.next_offset, fetched.record_count) = (Some(next), records);
+        Ok(())
     }
 
     /// Load `segments` before calling: removed segments stay readable, and the log start offset advances before their
@@ -377,8 +396,10 @@ impl LogReader {
             let first_end = position + header.size() as u64;
             let reach = position.saturating_add(max_bytes);
             let is_limit = end == limit.position && segment.base_offset() == limit.segment_base;
+            let mut record_count = 0;
+            let mut count = |header: &BatchHeader| record_count += header.record_count.max(0) as u64;
             let (to, next) = if checks == VerifyLevel::Stamps && segment.cleaned().is_none() {
-                let (to, next) = self.verify_offset_sequence(segment, &header, position..end, reach)?;
+                let (to, next) = self.verify_offset_sequence(segment, &header, position..end, reach, &mut count)?;
                 (to, Some(next))
             } else if reach >= end {
                 (end, is_limit.then_some(limit.offset))
@@ -390,7 +411,12 @@ impl LogReader {
             debug_assert!(to <= end, "a fetch ends at byte {to}, past its limit {end}");
             if checks != VerifyLevel::Nothing {
                 self.verify_gap(segment, position, from..header.base_offset)?;
-                self.verify_stamps(segment, position..to)?;
+                self.verify_and_visit_headers(segment, position..to, |at, header| {
+                    if (position..to).contains(&at) {
+                        count(header);
+                    }
+                    Ok(())
+                })?;
             }
             // A corrupt header can claim any offset.
             if let Some(next) = next
@@ -408,6 +434,7 @@ impl LogReader {
                 is_older: segment.base_offset() < limit.segment_base,
                 aborted: Vec::new(),
                 next_offset: next,
+                record_count,
                 start: segment.position_at(header.base_offset, position),
             }));
         }

@@ -25,6 +25,7 @@ SECTIONS = {
     "Requests, limits and quotas": r"weir_(request|response|fetch|limit|quota)",
     "Connections": r"weir_(connection|accept|network)",
     "Security": r"weir_(handshakes|logins|tls|audit)",
+    "Topics": r"weir_(topic|all_topics)",
     "Partitions": r"weir_(partitions|log_|stalls)",
     "Disks": r"weir_(disk|log_dir|flush|fsyncs|sync|ring|scrub)",
     "Compaction": r"weir_cleaner",
@@ -37,6 +38,7 @@ SECTIONS = {
     "Cluster links": r"weir_link",
     "Client metrics and traces": r"weir_(client|traces)",
     "Process": r"process_|weir_(build|memory)",
+    "Kafka names": r"kafka_",
     "Other metrics": "",
 }
 CLUSTER = "Cluster only"
@@ -76,7 +78,7 @@ def _single_broker(sandbox: Sandbox) -> Broker:
     (sandbox.folder / "broker.pem").write_text(sandbox.run(*CERTIFICATE.split()).stdout)
     settings = ["log.dirs=a,b", "ssl.keystore.type=PEM", "ssl.keystore.location=broker.pem"]
     settings += ["weir.traces.slow.ms=600000", f"weir.traces.endpoint=http://{sandbox.address()}"]
-    settings += ["remote.log.storage.system.enable=true", "weir.remote.store=store"]
+    settings += ["remote.log.storage.system.enable=true", "weir.remote.store=store", "weir.metrics.kafka.names.enable=true"]
     broker = Broker(sandbox, *workload.SMALL, *(f"--set={setting}" for setting in settings), tls=True).ready()
     workload.fill(broker)
     broker.weir(f"link create old --bootstrap {workload.link_source(broker)} --topics remote")

@@ -51,7 +51,7 @@ BROKER_SECTIONS = {
     "Authentication": r"sasl\.|delegation\.|principal\.|connection\.failed|connections\.max\.reauth"
     r"|weir\.(admin\.(user|password)|max\.(users|delegation))",
     "Authorization and audit": r"authorizer\.|allow\.everyone|super\.|weir\.(audit\.|max\.acls)",
-    "Client metrics and traces": r"telemetry\.|weir\.(traces\.|max\.client)",
+    "Client metrics and traces": r"telemetry\.|weir\.(traces\.|metrics\.|max\.client)",
     "Other broker settings": "",
 }
 OTHER_SCOPES = {

@@ -12,6 +12,8 @@ mod validate;
 
 use std::sync::{LazyLock, OnceLock};
 
+use bytes::Buf;
+
 use super::reader::DecodeError;
 use plan::ValidationStep;
 
@@ -41,20 +43,32 @@ static SCHEMAS: LazyLock<Messages> = LazyLock::new(|| plan::parse_messages(MESSA
 
 /// Validates a request body with at most `max_fields` fields. Ignores trailing bytes.
 pub fn check_request(key: i16, version: i16, body: &[u8], max_fields: usize) -> Result<(), DecodeError> {
-    validate_message(&SCHEMAS.requests, key, version, body, max_fields)
+    validate_message(&SCHEMAS.requests, key, version, body, max_fields, &mut |_| {})
 }
 
 /// Validates a response body.
 pub fn check_response(key: i16, version: i16, body: &[u8]) -> Result<(), DecodeError> {
-    validate_message(&SCHEMAS.responses, key, version, body, usize::MAX)
+    visit_error_codes(key, version, body, &mut |_| {})
+}
+
+/// Validates a response body, and visits its error codes other than 0, except those in tagged fields.
+#[doc(hidden)]
+pub fn visit_error_codes(
+    key: i16,
+    version: i16,
+    body: impl Buf,
+    visit: &mut dyn FnMut(i16),
+) -> Result<(), DecodeError> {
+    validate_message(&SCHEMAS.responses, key, version, body, usize::MAX, visit)
 }
 
 fn validate_message(
     messages: &[Option<Message>],
     key: i16,
     version: i16,
-    body: &[u8],
+    body: impl Buf,
     max_fields: usize,
+    on_error_code: &mut dyn FnMut(i16),
 ) -> Result<(), DecodeError> {
     let message = usize::try_from(key).ok().and_then(|key| messages.get(key)?.as_ref());
     let message = message.filter(|message| message.versions.contains(&version));
@@ -63,7 +77,7 @@ fn validate_message(
         return Err(DecodeError::Codec(format!("API {key} has no version {version}")));
     };
     let steps = plan.get_or_init(|| plan::compile(message.fields, version, message.flexible_from));
-    validate::validate_body(steps, version >= message.flexible_from, body, max_fields)
+    validate::validate_body(steps, version >= message.flexible_from, body, max_fields, on_error_code)
 }
 
 #[cfg(test)]

@@ -17,6 +17,8 @@ pub(super) enum ValidationStep {
         /// Number of fields.
         fields: u32,
     },
+    /// An i16 that holds an error code.
+    ErrorCode,
     /// Length-prefixed bytes. If `is_short`, the non-compact prefix is an i16.
     Bytes { is_short: bool },
     /// A length-prefixed array.
@@ -89,7 +91,8 @@ impl PlanCompiler {
     fn compile_struct(&self, depth: usize, lines: &mut Peekable<Lines<'_>>) -> Box<[ValidationStep]> {
         let (mut steps, mut tagged) = (Vec::new(), Vec::new());
         while let Some(line) = lines.next_if(|line| nesting_depth(line) == depth) {
-            let mut words = line.split(' ').skip(2);
+            let mut words = line.split(' ').skip(1);
+            let name = words.next().unwrap_or_default();
             let kind = words.next().unwrap_or_default();
             let is_present = words
                 .next()
@@ -121,6 +124,7 @@ impl PlanCompiler {
                     add_field(&mut alone, kind, is_nullable, inner);
                     tagged.push((tag, alone.into()));
                 }
+                None if name.ends_with("ErrorCode") => steps.push(ValidationStep::ErrorCode),
                 None => add_field(&mut steps, kind, is_nullable, inner),
             }
         }
@@ -185,6 +189,7 @@ fn push_merged(steps: &mut Vec<ValidationStep>, step: ValidationStep) {
 fn min_size(step: &ValidationStep) -> u32 {
     match step {
         ValidationStep::Fixed { bytes, .. } => *bytes,
+        ValidationStep::ErrorCode => 2,
         _ => 1,
     }
 }

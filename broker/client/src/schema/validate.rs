@@ -12,33 +12,43 @@ use crate::reader::{DecodeError, read_count, read_length, read_varint, remaining
 pub(super) fn validate_body(
     steps: &[ValidationStep],
     flexible: bool,
-    bytes: &[u8],
+    bytes: impl Buf,
     max_fields: usize,
+    on_error_code: &mut dyn FnMut(i16),
 ) -> Result<(), DecodeError> {
     Validator {
         bytes,
         flexible,
         fields_left: max_fields,
         max_fields,
+        on_error_code,
     }
     .validate_steps(steps)
 }
 
-struct Validator<'a> {
+struct Validator<'a, B> {
     /// The unread input.
-    bytes: &'a [u8],
+    bytes: B,
     flexible: bool,
     fields_left: usize,
     max_fields: usize,
+    on_error_code: &'a mut dyn FnMut(i16),
 }
 
-impl Validator<'_> {
+impl<B: Buf> Validator<'_, B> {
     fn validate_steps(&mut self, steps: &[ValidationStep]) -> Result<(), DecodeError> {
         for step in steps {
             match step {
                 ValidationStep::Fixed { bytes, fields } => {
                     self.count_fields(*fields as usize)?;
                     skip(&mut self.bytes, *bytes as usize)?;
+                }
+                ValidationStep::ErrorCode => {
+                    self.count_fields(1)?;
+                    match self.bytes.try_get_i16().map_err(truncated)? {
+                        0 => {}
+                        code => (self.on_error_code)(code),
+                    }
                 }
                 ValidationStep::Bytes { is_short } => {
                     self.count_fields(2)?;
@@ -76,8 +86,8 @@ impl Validator<'_> {
 
     fn validate_tagged_fields(&mut self, known: &[(u32, Box<[ValidationStep]>)]) -> Result<(), DecodeError> {
         // Fast path: no tagged fields.
-        if let [0, rest @ ..] = self.bytes {
-            self.bytes = rest;
+        if let [0, ..] = self.bytes.chunk() {
+            self.bytes.advance(1);
             return Ok(());
         }
         for _ in 0..read_varint(&mut self.bytes)? {
@@ -90,7 +100,7 @@ impl Validator<'_> {
                     self.validate_steps(steps)?;
                     // Decoders that know the tag parse the field, while others skip its length. Both must reach the
                     // same position.
-                    if self.bytes.len() != remaining {
+                    if self.bytes.remaining() != remaining {
                         return Err(DecodeError::TagLength { tag, length });
                     }
                 }

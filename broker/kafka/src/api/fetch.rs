@@ -26,11 +26,13 @@ mod read;
 mod remote;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::protocol::StrBytes;
+use node::traffic::Traffic;
 use node::{Isolation, Located, Locator, Partition, TopicKey};
 use security::quota::Kind;
 use tokio::sync::Notify;
@@ -120,6 +122,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         from_replica,
         selector: ReplicaSelector::for_request(context, &body, version),
         fetching,
+        has_read: AtomicBool::new(false),
     };
     if !fetch.may_read_from_disk(context) {
         let reads = fetch.read(context, None);
@@ -241,6 +244,8 @@ struct Fetch {
     auth_errors: Vec<Option<ResponseError>>,
     /// The consumer, if it has quotas.
     quota_client: Option<Box<Client>>,
+    /// A fetch that waits reads several times, but counts once.
+    has_read: AtomicBool,
 }
 
 struct PartitionRead {
@@ -250,14 +255,18 @@ struct PartitionRead {
     exists: bool,
     /// Set if a replicated partition returns OFFSET_OUT_OF_RANGE, until its leadership is confirmed.
     unconfirmed: Option<Arc<Partition>>,
+    /// The partition's counters, if `data` has records or a storage error.
+    traffic: Option<Arc<Traffic>>,
     stats: ReadStats,
 }
 
-/// The facts about one partition's read that decide whether the fetch keeps waiting.
+/// The facts about one partition's read. Most decide whether the fetch keeps waiting.
 #[derive(Default)]
 struct ReadStats {
     /// Bytes that count against the request's limit.
     used: u64,
+    /// Records in the returned batches.
+    records: u64,
     /// Bytes that this partition could return, ignoring the request's limit.
     available: u64,
     /// Whether the records are from before the active segment.
@@ -365,6 +374,7 @@ impl Fetch {
                 return response.into_response(&self.header).into();
             }
         }
+        found.iter().for_each(PartitionRead::count_as_sent);
 
         // As in Kafka, missing partitions come last: unknown topic ids first, then unknown partitions.
         let unknown_id = ResponseError::UnknownTopicId.code();

@@ -179,7 +179,11 @@ pub(super) fn forward(context: &Arc<Context>, request: Request, handler: Handler
             return handler(&context, request);
         };
         match send_to_controller(cluster, &request).await {
-            Forwarded::Answered(response) => Response::whole(response).into(),
+            Forwarded::Answered(response) => {
+                let (response, mut failed) = (Response::whole(response), false);
+                response.for_each_error(request.header.api, request.header.api_version, &mut |_| failed = true);
+                response.failed(failed).into()
+            }
             Forwarded::NotSent => handler(&context, request),
             // An older controller closes the connection on these APIs, so return the local handler's error.
             Forwarded::Unknown if is_quota_or_scram_change(&request) && !knows_security(&context.node.image()) => {

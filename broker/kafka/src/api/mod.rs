@@ -102,6 +102,7 @@ pub mod test_node;
 #[cfg(test)]
 mod topic_churn_tests;
 
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
@@ -272,6 +273,9 @@ pub struct Context {
     /// The stalls found in the watchdog's last sample.
     #[doc(hidden)]
     pub stalls: ArcSwap<Vec<client::admin::StallReport>>,
+    /// The partitions that this node has recovered uncleanly as controller.
+    #[doc(hidden)]
+    pub unclean_recoveries: AtomicU64,
     /// The table engine. Set after the gateways have started.
     pub tables: OnceLock<std::sync::Weak<tables::Tables>>,
     /// The name of the controller listener, if the node can have one.
@@ -329,6 +333,7 @@ impl Context {
             registry: OnceLock::new(),
             links: OnceLock::new(),
             stalls: ArcSwap::default(),
+            unclean_recoveries: AtomicU64::new(0),
             tables: OnceLock::new(),
             fetch_interrupter: FetchInterrupter::default(),
             producer_ids: ProducerIds::default(),

@@ -420,6 +420,7 @@ impl ProduceJob {
             Err(NotAppended::TooHeavy(weight)) => return Err(weight),
             Err(NotAppended::Rejected(rejected)) => {
                 rejected.limit.inspect(|limit| self.context.limits.reached(*limit));
+                rejected.count(partition.traffic(), produced.records.as_ref().map_or(0, |it| it.len()));
                 let mut response = rejection_response(produced.index, rejected.error, rejected.message);
                 response.record_errors = rejected.records;
                 if !rejected.is_request_error && includes_log_start(rejected.error) {

@@ -187,6 +187,7 @@ struct PendingResponse {
     outcome: Outcome,
     /// Index into the API table; `usize::MAX` if the frame was not a valid request.
     api: usize,
+    api_version: i16,
     received_at: Instant,
     /// The frame's memory reservation, held until the response is ready.
     charge: Option<MemoryCharge>,
@@ -450,10 +451,13 @@ impl<S: Service> Connection<S> {
             self.ready_memory -= front.response_bytes;
             self.uncharged_bytes -= front.uncharged_bytes;
             drop(front.charge);
-            let mut failed = false;
+            let (requests, mut failed) = (&self.shared.metrics.requests, false);
             match front.outcome {
                 Outcome::Ready(response) => {
                     failed = response.has_failed();
+                    if failed {
+                        requests.count_error_codes(front.api, front.api_version, &response);
+                    }
                     self.output.push(response);
                 }
                 Outcome::Close(reason) => {
@@ -468,7 +472,6 @@ impl<S: Service> Connection<S> {
                 }
                 Outcome::Silent | Outcome::Later(_) | Outcome::Detached(_) | Outcome::Large(_) => {}
             }
-            let requests = &self.shared.metrics.requests;
             requests.answered(front.api, failed, now.duration_since(front.received_at));
         }
         let released = self.release_completed_produces(cx);

@@ -3,7 +3,7 @@
 //! Above the broker's or listener's rate, a connection is delayed by up to one window while later ones wait in the
 //! kernel's backlog. Above its address's rate, it is closed after a delay that does not block other connections.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -103,6 +103,12 @@ impl ConnectionRate {
         let has_capacity = *open < max_connections(listener, config);
         *open += usize::from(has_capacity);
         has_capacity
+    }
+
+    pub(super) fn open_by_listener(&self) -> BTreeMap<Arc<str>, usize> {
+        let listeners = self.listeners.lock();
+        let named = listeners.iter().filter(|(name, _)| !name.is_empty());
+        named.map(|(name, state)| (name.clone(), state.open)).collect()
     }
 
     pub(super) fn release(&self, listener: &str) {

@@ -207,6 +207,18 @@ impl<S: Service> Server<S> {
         self.slots.open_count()
     }
 
+    /// The open connections of each named listener that has had one.
+    #[doc(hidden)]
+    pub fn connections_by_listener(&self) -> BTreeMap<Arc<str>, usize> {
+        self.rate.open_by_listener()
+    }
+
+    /// The fraction of the worker threads that are waiting for events now.
+    #[doc(hidden)]
+    pub fn idle_worker_ratio(&self) -> f64 {
+        self.workers.idle_ratio()
+    }
+
     /// Stops accepting connections and requests, and lets requests in flight finish until the deadline. Returns the
     /// number of connections that had to be aborted.
     pub async fn stop(&self, deadline: Duration) -> usize {

@@ -163,6 +163,11 @@ impl Workers {
         order[index]
     }
 
+    pub(super) fn idle_ratio(&self) -> f64 {
+        let is_parked = |worker: &&Worker| worker.handle.metrics().worker_park_unpark_count(0) % 2 == 1;
+        self.handles.iter().filter(is_parked).count() as f64 / self.handles.len() as f64
+    }
+
     /// Stops the threads and drops their tasks. Blocking calls that exceed [`SHUTDOWN_TIMEOUT`] keep running.
     pub fn end(&self) {
         self.stop.send_replace(true);

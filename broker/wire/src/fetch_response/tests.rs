@@ -185,3 +185,28 @@ fn encodes_empty_response_and_rejects_oversized() {
         Err(EncodeError::TooLarge { .. })
     ));
 }
+
+#[test]
+fn finds_error_codes_between_file_ranges_and_in_truncated_frames() {
+    let file = file_with(&[7; 1000]);
+    for version in 4..=18 {
+        let (header, mut body) = (header(version), sample(&file));
+        let codes = |response: &Response| {
+            let mut codes = Vec::new();
+            response.for_each_error(header.api, version, &mut |code| codes.push(code));
+            codes
+        };
+        body.error_code = 70;
+        body.topics[1].partitions.push(FetchPartition::error(2, -1));
+        let expected = &[70, 6, -1][usize::from(version < 7)..];
+        let response = body.into_response(&header).unwrap();
+        assert_eq!(codes(&response), expected, "version {version}");
+        let frame = flatten(response);
+        for cut in 0..=frame.len() {
+            let mut response = Response::whole(frame.slice(..cut));
+            assert!(expected.starts_with(&codes(&response)));
+            response.rest.push(Part::Bytes(frame.slice(cut..)));
+            assert_eq!(codes(&response), expected, "version {version}, split at {cut}");
+        }
+    }
+}

@@ -38,6 +38,7 @@ use crate::store::deferred_removal::Removals;
 use crate::store::dirs::NOT_RESPONDING;
 use crate::store::fault::PartitionFault;
 use crate::store::flush::{Flusher, Urgency};
+use crate::store::partition::traffic::NodeTraffic;
 use crate::store::partition::{Commit, HostedPartitions, Partition, TopicMap};
 use crate::store::tasks::Errands;
 use crate::transport::Peers;
@@ -110,6 +111,11 @@ impl Node {
     /// This node's partitions.
     pub fn topics(&self) -> &TopicMap {
         &self.hosted.topics
+    }
+
+    #[doc(hidden)]
+    pub fn traffic(&self) -> &NodeTraffic {
+        &self.hosted.traffic
     }
 
     /// A snapshot for looking up partitions and their leaders.

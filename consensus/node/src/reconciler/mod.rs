@@ -579,6 +579,7 @@ impl Reconciler {
             journal: &self.context.journal,
             flush_queue,
             counters,
+            traffic: self.hosted.traffic.of(&topic.name, id),
             peers: &self.peers,
             state,
             stop: self.stop_kind_for(id),

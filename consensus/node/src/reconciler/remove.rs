@@ -34,6 +34,7 @@ impl Reconciler {
             .topics
             .update(|topics| removed.extend(gone().filter_map(|topic| Some((topic.id, topics.remove(topic.id)?)))));
         for topic in gone() {
+            self.hosted.traffic.remove_topic(topic.id);
             let Some(local) = removed.remove(&topic.id) else {
                 continue;
             };

@@ -50,6 +50,11 @@ fn a_checked_fetch_ends_at_the_same_batch_as_an_unchecked_one() {
         for max_bytes in (0..reader.size()).chain([u64::MAX]) {
             let checked = reader.fetch_checked(from, reader.end(), max_bytes).unwrap();
             let unchecked = reader.fetch(from, reader.end(), max_bytes).unwrap();
+            let verified = reader.fetch_verified(from, reader.end(), max_bytes).unwrap();
+            assert_eq!(
+                verified.as_ref().map(Fetched::record_count),
+                checked.as_ref().map(Fetched::record_count)
+            );
             assert_eq!(range(checked), range(unchecked), "{max_bytes} bytes from {from}");
         }
     }

@@ -69,6 +69,7 @@ pub(super) fn consume(reader: &LogReader, mut from: i64, max_bytes: u64) -> Resu
         .fetch_stable(from, stable, max_bytes, false)
         .map_err(|error| error.to_string())?
     {
+        let mut uncounted = fetched.record_count() as i64;
         let (mut aborted, mut aborting) = (fetched.aborted, BTreeSet::new());
         let mut bytes = Bytes::from(fetched.slice.read().map_err(|error| error.to_string())?);
         while !bytes.is_empty() {
@@ -87,7 +88,9 @@ pub(super) fn consume(reader: &LogReader, mut from: i64, max_bytes: u64) -> Resu
                 taken.push(header.base_offset);
             }
             from = header.next_offset();
+            uncounted -= i64::from(header.record_count);
         }
+        assert_eq!(uncounted, 0, "wrong record count before {from}");
         let is_at_gap = from < reader.first_uncleaned();
         assert!(
             aborted.is_empty() || is_at_gap,

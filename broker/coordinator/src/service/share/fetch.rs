@@ -8,6 +8,7 @@ use std::task::Waker;
 use std::time::{Duration, Instant};
 
 use kafka_protocol::ResponseError;
+use node::traffic::Counter;
 use storage::log::LogError;
 use tokio::sync::Notify;
 use weir_wire::Part;
@@ -206,8 +207,12 @@ impl<B: Broker> ShareFetch<B> {
                 continue;
             };
             let records = found.slices(&acquired);
-            budget.request.max_records -= acquired.iter().map(|it| it.offsets.end - it.offsets.start).sum::<i64>();
-            budget.bytes = budget.bytes.saturating_sub(records.iter().map(Part::len).sum());
+            let count = acquired.iter().map(|it| it.offsets.end - it.offsets.start).sum::<i64>();
+            let bytes = records.iter().map(Part::len).sum();
+            budget.request.max_records -= count;
+            budget.bytes = budget.bytes.saturating_sub(bytes);
+            partition.traffic().add(Counter::RecordsOut, count as u64);
+            partition.traffic().add(Counter::BytesOut, bytes);
             if acquired.iter().any(|it| it.deliveries > rules.suspect_from()) {
                 budget.request.max_records = 0;
             }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use client::admin::SURVIVOR_TAG;
 use kafka_protocol::error::ResponseError;
@@ -42,10 +43,14 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let context = context.clone();
     Outcome::later(async move {
         let (response, result) = change.await_applied(&context.node, DEFAULT_TIMEOUT).await;
-        encode_response(
-            &request,
-            result.map_or_else(|error| refused(error.code()), |()| response),
-        )
+        let response = result.map_or_else(|error| refused(error.code()), |()| response);
+        let results = response
+            .replica_election_results
+            .iter()
+            .flat_map(|it| &it.partition_result);
+        let recovered = results.filter(|it| it.error_code == 0).count() as u64;
+        context.unclean_recoveries.fetch_add(recovered, Ordering::Relaxed);
+        encode_response(&request, response)
     })
 }
 

@@ -1,10 +1,12 @@
 //! Reads the partitions of a fetch once, within the request's limits.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::Waker;
 
 use kafka_protocol::error::ResponseError;
 use node::tiering::{ReadError, TieredRead};
+use node::traffic::Counter;
 use node::{Isolation, Node, Partition, Visible};
 use storage::log::LogError;
 use tokio::sync::Notify;
@@ -36,6 +38,17 @@ struct Budget {
     download_bytes: u64,
 }
 
+impl PartitionRead {
+    pub(super) fn count_as_sent(&self) {
+        let Some(traffic) = &self.traffic else { return };
+        if self.data.error_code != 0 {
+            return traffic.add(Counter::FailedFetches, 1);
+        }
+        traffic.add(Counter::BytesOut, self.data.records.iter().map(Part::len).sum());
+        traffic.add(Counter::RecordsOut, self.stats.records);
+    }
+}
+
 impl Fetch {
     /// `wakeup` is notified when a download that this read starts has finished.
     pub(super) fn read(&self, context: &Context, wakeup: Option<&Arc<Notify>>) -> Vec<PartitionRead> {
@@ -45,6 +58,8 @@ impl Fetch {
             is_first: true,
             download_bytes: self.limits.max_bytes.max(1),
         };
+        let is_first_read = !self.has_read.load(Relaxed);
+        self.has_read.store(true, Relaxed);
         let mut reads = Vec::with_capacity(self.fetching.asked.len());
         for (i, request) in self.fetching.asked.iter().enumerate() {
             if let Some(Some(error)) = self.auth_errors.get(i) {
@@ -53,6 +68,7 @@ impl Fetch {
                     data: FetchPartition::error(request.key.partition, error.code()),
                     exists: false,
                     unconfirmed: None,
+                    traffic: None,
                     stats: ReadStats::default(),
                 });
                 continue;
@@ -64,6 +80,9 @@ impl Fetch {
             let mut stats = ReadStats::default();
             let mut data = match partition {
                 Ok(partition) => {
+                    if is_first_read {
+                        partition.traffic().add(Counter::Fetches, 1);
+                    }
                     let mut data = self.read_partition(&context.node, partition, request, budget, wakeup, &mut stats);
                     let failed = ResponseError::KafkaStorageError;
                     if data.error_code == failed.code() {
@@ -83,6 +102,8 @@ impl Fetch {
             }
             let is_reset = data.error_code == ResponseError::OffsetOutOfRange.code();
             let unconfirmed = located.here().filter(|it| is_reset && it.has_company()).cloned();
+            let has_failed = data.error_code == ResponseError::KafkaStorageError.code();
+            let counted = located.here().filter(|_| has_failed || !data.records.is_empty());
             budget.bytes = budget.bytes.saturating_sub(stats.used);
             budget.is_first &= stats.used == 0;
             if stats.remote_wait == Some(RemoteWait::Loading) {
@@ -93,6 +114,7 @@ impl Fetch {
                 data,
                 exists,
                 unconfirmed,
+                traffic: counted.map(|it| it.traffic().clone()),
                 stats,
             });
         }
@@ -203,10 +225,11 @@ impl Fetch {
                 partition_error(index, ResponseError::KafkaStorageError)
             }
             Ok(Some(fetched)) => {
-                let (slice, available) = (fetched.slice, fetched.available);
+                let (records, slice, available) = (fetched.record_count(), fetched.slice, fetched.available);
                 stats.available = available.min(request.max_bytes.max(0) as u64);
                 stats.is_old_segment = fetched.is_older;
                 if slice.len <= max || is_first {
+                    stats.records = records;
                     stats.used = slice.len.max(available.min(max));
                     if let Some(list) = &mut data.aborted_transactions {
                         list.extend(fetched.aborted.iter().map(|aborted| AbortedTransaction {

@@ -5,6 +5,7 @@ use std::task::{Wake, Waker};
 use std::time::Duration;
 
 use node::tiering::remote::Batches;
+use storage::record_batch::BatchHeader;
 use tokio::sync::Notify;
 use weir_wire::Part;
 use weir_wire::fetch_response::{AbortedTransaction, FetchPartition};
@@ -73,6 +74,16 @@ pub(super) fn with_batches(
             first_offset: aborted.first_offset,
         }));
     }
+    stats.records = batches.parts.iter().map(|part| record_count(part)).sum();
     data.records = batches.parts.into_iter().map(Part::Bytes).collect();
     data
+}
+
+fn record_count(mut batches: &[u8]) -> u64 {
+    let mut count = 0;
+    while let Ok(header) = BatchHeader::parse(batches) {
+        count += header.record_count.max(0) as u64;
+        batches = batches.get(header.size()..).unwrap_or_default();
+    }
+    count
 }

@@ -8,6 +8,7 @@ use kafka_protocol::messages::{DeleteTopicsRequest, FetchRequest, FetchResponse,
 use node::metadata::Decision;
 use node::metadata::image::Partition;
 use node::metadata::record::{BrokerEndpoint, Record, RegisterBrokerRecord, TopicRecord};
+use node::traffic::Counter;
 use storage::compression::Codec;
 use storage::disk::simulated::Fault;
 use storage::record_batch::{Admitted, BatchBuilder, BatchHeader, Marker, ProducedBatch};
@@ -426,5 +427,24 @@ async fn fetch_from_wrong_broker_returns_leader_hint() {
     assert_eq!(
         (endpoint.node_id.0, &*endpoint.host, endpoint.port),
         (9, "other", 9_999)
+    );
+}
+
+#[tokio::test]
+async fn a_fetch_that_reads_twice_counts_once_and_only_for_known_topics() {
+    let node = node().await;
+    let request = fetch(&[("a", 0, 0), ("a", 1, 0), ("none", 0, 0)]);
+    node.call(12, &request.with_min_bytes(1 << 20).with_max_wait_ms(1))
+        .await;
+    let (total, by_topic) = node.context.node.traffic().sums();
+    assert_eq!(by_topic, [("a".into(), total)].into());
+    let size = batch(b"v").header.size() as u64;
+    assert_eq!(
+        [Counter::BytesIn, Counter::BytesOut].map(|it| total.get(it)),
+        [size, size]
+    );
+    assert_eq!(
+        [Counter::RecordsIn, Counter::RecordsOut, Counter::Fetches].map(|it| total.get(it)),
+        [1, 1, 2]
     );
 }

@@ -4,6 +4,7 @@ use consensus::{AppendError, BatchEnd};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::produce_response::{BatchIndexAndErrorMessage, PartitionProduceResponse};
 use kafka_protocol::protocol::StrBytes;
+use node::traffic::{Counter, Traffic};
 use storage::record_batch::BatchError;
 use weir_coordinator::error_codes as errors;
 use weir_metrics::Limit;
@@ -36,6 +37,19 @@ impl ProduceError {
         Self {
             message,
             ..error.into()
+        }
+    }
+
+    /// Counts the rejection of a batch as Kafka does: only if it reached the partition, and only an unexpected error as a failure.
+    pub(super) fn count(&self, traffic: &Traffic, batch_bytes: usize) {
+        if self.is_request_error || self.error == ResponseError::InvalidRequiredAcks {
+            return;
+        }
+        traffic.add(Counter::RejectedBatches, 1);
+        if includes_log_start(self.error) {
+            traffic.add(Counter::FailedBatches, 1);
+        } else if self.error == ResponseError::MessageTooLarge {
+            traffic.add(Counter::OversizedBytes, batch_bytes as u64);
         }
     }
 

@@ -129,7 +129,7 @@ impl<S: Service> Connection<S> {
         version_requests: &mut usize,
     ) -> Result<(), Ended> {
         let header = RequestHeader::decode(&mut frame).map_err(|error| Ended::Refused(error.to_string()))?;
-        let (api, received_at) = (header.api, Instant::now());
+        let (api, version, received_at) = (header.api, header.api_version, Instant::now());
         let request = Request {
             header,
             body: frame,
@@ -157,6 +157,9 @@ impl<S: Service> Connection<S> {
         let position = versions::position(api.key).unwrap_or(usize::MAX);
         let requests = &self.shared.metrics.requests;
         requests.answered(position, response.has_failed(), received_at.elapsed());
+        if response.has_failed() {
+            requests.count_error_codes(position, version, &response);
+        }
         self.send(response).await
     }
 

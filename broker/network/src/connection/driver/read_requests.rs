@@ -304,10 +304,11 @@ impl<S: Service> Connection<S> {
             charge.finalize(len, false);
         }
         let received_at = self.received_at;
-        let mut is_sasl = false;
+        let (mut is_sasl, mut api_version) = (false, 0);
         let (outcome, api) = match RequestHeader::decode(&mut frame) {
             Ok(header) => {
                 let api = versions::position(header.api.key).unwrap_or(usize::MAX);
+                api_version = header.api_version;
                 let is_barrier = len > LARGE_REQUEST && may_have_large_response(header.api.key);
                 let request = Request {
                     header,
@@ -348,6 +349,7 @@ impl<S: Service> Connection<S> {
         self.pending.push_back(PendingResponse {
             outcome,
             api,
+            api_version,
             received_at,
             charge,
             is_produce,
@@ -381,6 +383,7 @@ impl<S: Service> Connection<S> {
         self.pending.push_back(PendingResponse {
             outcome: Outcome::Close(error.to_string().into()),
             api: usize::MAX,
+            api_version: 0,
             received_at: self.received_at,
             charge: None,
             is_produce: false,

@@ -62,6 +62,7 @@ impl MetadataReplicaResources {
             journal: &context.journal,
             flush_queue: &self.queue,
             counters: &self.counters,
+            traffic: Arc::default(),
             peers: &self.peers,
             state: context.journal.group(id).unwrap_or_default(),
             stop,

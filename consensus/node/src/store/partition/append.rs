@@ -90,6 +90,9 @@ impl Partition {
             // Syncing the truncation of a failed write has failed. No flush pass sees that, so count it here.
             self.counters.failures.fetch_add(1, Ordering::Relaxed);
         }
+        if result.is_ok() {
+            self.traffic.count_append(&batch.header);
+        }
         drop(replica);
         if matches!(result, Ok(Append::Written(_))) {
             self.unflushed

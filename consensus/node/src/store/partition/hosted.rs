@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 
+use super::traffic::NodeTraffic;
 use super::{Partition, TopicMap};
 
 /// The partitions on this node, including the metadata partition.
 pub(crate) struct HostedPartitions {
     pub(crate) topics: TopicMap,
+    pub(crate) traffic: NodeTraffic,
     metadata: ArcSwap<Partition>,
 }
 
@@ -16,6 +18,7 @@ impl HostedPartitions {
     pub(crate) fn new(metadata: Partition) -> Self {
         HostedPartitions {
             topics: TopicMap::default(),
+            traffic: NodeTraffic::default(),
             metadata: ArcSwap::from_pointee(metadata),
         }
     }

@@ -115,6 +115,13 @@ impl Partition {
         self.replication.in_sync.count.load(Ordering::Relaxed) < self.min_replicas()
     }
 
+    /// Whether the ISR is exactly as large as acks=all requires. `copies` counts the replicas and the tie-breaker.
+    #[doc(hidden)]
+    pub fn is_at_min_isr(&self, copies: usize) -> bool {
+        let counted = copies.saturating_sub(self.node_excluded_from_min_isr().is_some().into());
+        self.replication.in_sync.count.load(Ordering::Relaxed).min(counted) == self.min_replicas().min(counted)
+    }
+
     /// Whether a committed batch is on `min.insync.replicas` replicas.
     pub(super) fn meets_min_isr(&self, end: BatchEnd) -> bool {
         if !self.has_company() {

@@ -23,6 +23,7 @@ mod stall;
 mod table_transactions;
 mod tiers;
 mod topics;
+pub(crate) mod traffic;
 mod waiters;
 
 use std::sync::Arc;
@@ -43,6 +44,7 @@ use crate::store::dirs::LogDir;
 use crate::store::flush::{FlushCounters, FlushQueue};
 use crate::store::subscribers::{Follower, SharedOption};
 use crate::transport::Peers;
+use traffic::Traffic;
 use waiters::Waiters;
 
 pub use commit::Commit;
@@ -80,6 +82,7 @@ pub struct Partition {
     has_waiters: AtomicBool,
     flush_queue: Arc<FlushQueue>,
     counters: Arc<FlushCounters>,
+    traffic: Arc<Traffic>,
     subscriber: SharedOption<dyn Follower>,
     gate: SharedOption<dyn Gate>,
     /// In the flusher's queue, or in a flush.
@@ -130,7 +133,7 @@ impl Partition {
         (member, mut replica): (u64, Replica),
         settings: Arc<PartitionSettings>,
         flush_queue: Arc<FlushQueue>,
-        counters: Arc<FlushCounters>,
+        (counters, traffic): (Arc<FlushCounters>, Arc<Traffic>),
         peers: Arc<Peers>,
         dir: Arc<LogDir>,
     ) -> Self {
@@ -153,6 +156,7 @@ impl Partition {
             has_waiters: AtomicBool::new(false),
             flush_queue,
             counters,
+            traffic,
             subscriber: SharedOption::default(),
             gate: SharedOption::default(),
             queued: AtomicBool::new(false),
@@ -201,6 +205,11 @@ impl Partition {
 
     pub fn reader(&self) -> &Arc<LogReader> {
         &self.reader
+    }
+
+    #[doc(hidden)]
+    pub fn traffic(&self) -> &Arc<Traffic> {
+        &self.traffic
     }
 
     pub fn settings(&self) -> arc_swap::Guard<Arc<PartitionSettings>> {

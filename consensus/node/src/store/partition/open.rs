@@ -12,6 +12,7 @@ use storage::planted::Bug;
 use uuid::Uuid;
 
 use super::remote_recovery::RemoteRecoveries;
+use super::traffic::Traffic;
 use super::{Partition, finish_install};
 use crate::base::{METADATA_TOPIC_ID, log, topic_id};
 use crate::config::{PartitionSettings, RemoteRules};
@@ -51,6 +52,7 @@ pub(crate) struct OpenPartition<'a> {
     pub(crate) journal: &'a Arc<Journal>,
     pub(crate) flush_queue: &'a Arc<FlushQueue>,
     pub(crate) counters: &'a Arc<FlushCounters>,
+    pub(crate) traffic: Arc<Traffic>,
     pub(crate) peers: &'a Arc<Peers>,
     pub(crate) state: GroupState,
     pub(crate) stop: StopKind,
@@ -98,7 +100,7 @@ impl OpenPartition<'_> {
             (self.member, replica),
             self.settings,
             queue,
-            counters,
+            (counters, self.traffic),
             self.peers.clone(),
             self.dir,
         );
