@@ -254,6 +254,7 @@ class Kafka(Broker):
     stop_seconds = 300
     attempts = 3
     formatted: Path | None = None
+    java_options: tuple[str, ...] = ()
     _starts = 0
     _ports: list[int] | None = None
 
@@ -288,7 +289,8 @@ class Kafka(Broker):
         properties.write_text("".join(f"{key}={value}\n" for key, value in self._properties(port, controller).items()))
         if not self.data.exists():
             self._format(properties)
-        return self._java(properties)
+        program, *arguments = self._java(properties)
+        return [program, *self.java_options, *arguments]
 
     def _java(self, properties: Path) -> list[str]:
         return java.kafka("kafka.Kafka", str(properties), heap="1g")

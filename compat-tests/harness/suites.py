@@ -11,8 +11,8 @@ from functools import partial
 from pathlib import Path
 
 from . import (adopt, backup, brokers, cluster, compaction, console, controllers, databases, disks, engines, exports, files, go,
-               grpc_clients, install, java, javascript, keys, link, logins, mirror, paths, process, recordings, redis_clients, schemas,
-               secured, sql, sql_differential, tables, views)
+               grpc_clients, install, java, javascript, keys, link, logins, mirror, monitoring, paths, process, recordings,
+               redis_clients, schemas, secured, sql, sql_differential, tables, views)
 from .control import Control
 from .parallel import run_tasks
 from .suite import PREPARATION, RESTART, Run, Suite
@@ -160,6 +160,7 @@ SUITES = {suite.name: suite for suite in [
     *adopt.SUITES,
     *link.SUITES,
     *disks.SUITES,
+    *monitoring.SUITES,
     Suite("tools", "Kafka's command-line tools", install.kafka_version, install.classes, body=_tools,
           profile="tools", restarts=False, is_compared=True),
     Suite("limits", "Request sequences, little room", install.kafka_version, _prepare_python_and_java,
