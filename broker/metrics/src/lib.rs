@@ -13,6 +13,7 @@ mod instruments;
 mod kafka_names;
 mod limits;
 mod network;
+mod old_clients;
 mod process;
 mod quantiles;
 mod requests;
@@ -27,6 +28,8 @@ use weir_wire::versions::APIS;
 pub use histogram::Histogram;
 pub use limits::{Limit, LimitCounters};
 pub use network::NetworkMetrics;
+#[doc(hidden)]
+pub use old_clients::{OldClients, RequestsByClient};
 pub use requests::RequestMetrics;
 pub use sharded::Sharded;
 pub use text::{Kind, TextWriter};
@@ -44,6 +47,8 @@ pub struct Metrics {
     pub requests: RequestMetrics,
     /// Connections and bytes.
     pub network: NetworkMetrics,
+    #[doc(hidden)]
+    pub old_clients: OldClients,
     /// Shared with the request handlers.
     pub limits: Arc<LimitCounters>,
     collectors: RwLock<Vec<Arc<dyn Collector>>>,
@@ -88,6 +93,7 @@ impl Metrics {
             &self.limits.instruments,
         ]));
         self.requests.collect(&mut out);
+        self.old_clients.collect(&mut out);
         process::collect(&mut out);
         let collectors = self.collectors.read().clone();
         for collector in collectors {
