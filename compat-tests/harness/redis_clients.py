@@ -74,7 +74,9 @@ def _run_scattered(pass_: Run, mode: str) -> None:
 NOT_SCATTERED = {
     "collections need a single partition": "types, with_lua, celery, sidekiq, bullmq, limits, waiting, imported, killed, cluster, "
                                            "sequences, blocked",
-    "it configures its own broker": "readers, sequences_cluster, groups_and_flushes, groups_and_flushes_cluster",
+    "it configures its own broker": "readers, sequences_cluster, groups_and_flushes, groups_and_flushes_cluster, listings_cluster, "
+                                    "failover_*",
+    "it uses no table": "listings",
 }
 
 SUITES = [

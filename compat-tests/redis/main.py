@@ -12,8 +12,10 @@ HERE = Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE.parent), str(HERE.parent / "python")]
 
 import blocked  # noqa: E402
+import failover  # noqa: E402
 import flushes  # noqa: E402
 import kills  # noqa: E402
+import listings  # noqa: E402
 import randoms  # noqa: E402
 import scripts  # noqa: E402
 import sequences  # noqa: E402
@@ -67,6 +69,13 @@ def _checks(redis: str, weir: str) -> Checks:
         lambda brokers: flushes.run(_addresses(brokers)), workers.run, workers.blocked_during_failover))
     for name, command in redis_clients.COMMANDS.items():
         checks.add(f"redis.{name}", lambda command=command: _program(command, redis, weir))
+    checks.add("redis.listings", lambda: listings.compare(redis, [weir] * 3))
+    checks.add("redis.listings_cluster", lambda: _on_three_nodes(
+        lambda brokers: listings.compare(redis, _addresses(brokers)),
+        lambda brokers: listings.libraries(redis, _addresses(brokers)), listings.with_failed_nodes))
+    checks.add("redis.failover_replies", failover.replies)
+    for library in failover.PROGRAMS:
+        checks.add(f"redis.failover_{library}", partial(failover.workers, library))
     checks.add("redis.benchmark", lambda: _benchmark(weir))
     checks.add("redis.typed", lambda: waits.typed(weir))
     checks.add("redis.limits", lambda: waits.limits(weir))
