@@ -221,6 +221,7 @@ impl Runner {
         {
             return usize::from(Box::pin(self.run_blocking_command(command, args, timeout, out)).await);
         }
+        let gathers_random_key = command.name == "randomkey" && self.may_span_nodes();
         let done = match (command.does, &mut self.session.queue) {
             _ if command.is_flush() => Box::pin(self.flush(command, args, out)).await,
             (Handler::Talk(_), None) if is_listing(command, args) => {
@@ -235,9 +236,7 @@ impl Runner {
                 self.run_server_command(handler, args, out);
                 return 1;
             }
-            (Handler::Rows(_), None) if command.name == "randomkey" && self.may_span_nodes() => {
-                Box::pin(self.gather_random_key(out)).await
-            }
+            (Handler::Rows(_), None) if gathers_random_key => Box::pin(self.gather_random_key(out)).await,
             (Handler::Rows(_), None) if self.forwarder.is_some() => {
                 return Box::pin(self.run_in_cluster(commands, first, out)).await;
             }
