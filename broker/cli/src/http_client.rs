@@ -157,6 +157,7 @@ async fn send_on(
     };
     let server = socket.peer_addr().map_err(|problem| auth_error(&problem))?.ip();
     let authorization = security
+        .for_host(&broker.host)
         .authorization(server)
         .await
         .map_err(|problem| auth_error(&problem))?;
@@ -194,6 +195,7 @@ async fn send_on(
     }
     if status == StatusCode::UNAUTHORIZED {
         return Err(auth_error(match security.sasl() {
+            Some(sasl) if sasl.kerberos_file().is_some() => &"authentication failed: the broker's log has the reason",
             Some(_) => &"authentication failed: wrong user name, password or token",
             None => &"the listener requires authentication: set security.protocol to SASL_SSL or SASL_PLAINTEXT",
         }));

@@ -452,7 +452,7 @@ impl Cluster {
             };
             let reason = match secured {
                 Ok(Ok(stream)) => {
-                    let sasl = security.sasl().cloned();
+                    let sasl = security.sasl().map(|sasl| sasl.for_host(&address.host));
                     match Connection::open(stream, sasl, name.clone(), client_id, *limit).await {
                         Ok(connection) => return Ok(Ok(connection)),
                         Err(error @ ClientError::Login { .. }) => return Err(error),

@@ -38,6 +38,8 @@ pub const PROMOTED: &str = "promoted";
 pub const COPIED_RULE: &str = "copied.acl.";
 
 const TOKEN_ENDPOINT: &str = "sasl.oauthbearer.token.endpoint.url";
+/// The broker setting that keeps a link from logging in with any keytab on the host, such as the broker's own.
+const KERBEROS_FILES: &str = "weir.link.kerberos.files";
 /// Limited because each link has two threads on every node.
 const MAX_LINKS: usize = 64;
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -111,12 +113,20 @@ impl Definition {
     }
 
     /// Client options for the source. Rereads key and certificate files on each call.
-    pub(crate) fn source_client_options(&self) -> Result<Options, String> {
+    pub(crate) fn source_client_options(&self, broker: &node::config::Settings) -> Result<Options, String> {
+        let security = Settings::new(&self.security).map_err(|problem| problem.to_string())?;
+        if let Some(file) = security.sasl().and_then(|sasl| sasl.kerberos_file())
+            && !broker.list(KERBEROS_FILES).iter().any(|allowed| allowed == file)
+        {
+            return Err(format!(
+                "a link that uses Kerberos must name a keyTab or ticketCache that {KERBEROS_FILES} lists on every node"
+            ));
+        }
         Ok(Options {
             bootstrap: self.bootstrap.clone(),
             timeout: SOURCE_TIMEOUT,
             client_id: format!("weir-link-{}", self.name),
-            security: Settings::new(&self.security).map_err(|problem| problem.to_string())?,
+            security,
             on_delay: None,
         })
     }

@@ -53,7 +53,8 @@ pub(crate) struct Link {
 
 impl Link {
     pub(crate) async fn connect_source(&self) -> Result<Arc<Cluster>, String> {
-        let connected = Cluster::connect(self.definition.source_client_options()?).await;
+        let options = self.definition.source_client_options(&self.home.settings())?;
+        let connected = Cluster::connect(options).await;
         connected.map_err(|problem| problem.to_string())
     }
 

@@ -52,7 +52,7 @@ pub enum Proof {
     Nothing,
     /// A TLS client certificate.
     Certificate,
-    /// PLAIN or SCRAM.
+    /// The user's own long-term secret: PLAIN, SCRAM or Kerberos.
     Password,
     /// A token signed by an identity provider.
     Bearer,

@@ -3,7 +3,7 @@
 //! Used by the broker, its tools and table clients. Settings have Kafka's names and are passed as [`Properties`].
 //! Invariant: secrets never appear in errors, logs or `Debug` output.
 
-// `tls::x509` is the one exception.
+// `tls::x509` and `sasl::kerberos::gssapi` are the exceptions.
 #![deny(unsafe_code)]
 
 pub mod acl;
@@ -11,6 +11,7 @@ pub mod client;
 #[doc(hidden)]
 pub mod http_client;
 mod identity;
+mod java_regex;
 mod properties;
 mod protocol;
 pub mod quota;

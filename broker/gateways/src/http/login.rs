@@ -6,7 +6,7 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::Response;
 use parking_lot::Mutex;
-use weir_network::authentication::{Caller, Credential, IncomingConnection};
+use weir_network::authentication::{Caller, IncomingConnection};
 
 /// How long a connection's verified `Authorization` header is accepted without another check.
 const LOGIN_CACHE_TTL: Duration = Duration::from_secs(5);
@@ -43,7 +43,7 @@ impl Login {
         {
             return Some(caller.clone());
         }
-        let caller = self.connection.log_in(Credential::of_header(presented)?).await?;
+        let caller = self.connection.log_in_with_header(presented).await?;
         *self.cached.lock() = Some((presented.to_vec(), caller.clone(), Instant::now()));
         Some(caller)
     }

@@ -1,4 +1,4 @@
-//! Authenticates clients of the other protocols, which send a plain password or token.
+//! Authenticates clients of the other protocols, which send a plain password, a token or a Kerberos ticket.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -6,7 +6,7 @@ use std::time::Instant;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use security::Proof;
-use security::sasl::Refusal;
+use security::sasl::{Login, Refusal, Server, kerberos};
 
 use super::{IncomingConnection, now_ms};
 use crate::connection::ConnectionInfo;
@@ -69,19 +69,44 @@ impl IncomingConnection {
 
     /// Authenticates with a credential; `None` if it is invalid. A listener without SASL ignores the credential.
     pub async fn log_in(&self, credential: Credential) -> Option<Caller> {
+        match credential {
+            Credential::Password(user, password) => {
+                let check = move |sasl: &Server| sasl.check_password(&user, &password, now_ms());
+                self.log_in_with(&["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"], check)
+                    .await
+            }
+            Credential::Bearer(token) => {
+                let check = move |sasl: &Server| sasl.check_bearer(&token, now_ms());
+                self.log_in_with(&["OAUTHBEARER"], check).await
+            }
+        }
+    }
+
+    /// Authenticates with an HTTP `Authorization` header, which has a [`Credential`] or a Kerberos token.
+    #[doc(hidden)]
+    pub async fn log_in_with_header(&self, value: &[u8]) -> Option<Caller> {
+        let Some(token) = value.strip_prefix(b"Negotiate ") else {
+            return self.log_in(Credential::of_header(value)?).await;
+        };
+        let token = BASE64_STANDARD.decode(token).ok()?;
+        let check = move |sasl: &Server| sasl.check_ticket(&token);
+        self.log_in_with(&[kerberos::MECHANISM], check).await
+    }
+
+    /// The session gets the shortest lifetime among those of `mechanisms` that are enabled.
+    async fn log_in_with(
+        &self,
+        mechanisms: &'static [&'static str],
+        check: impl FnOnce(&Server) -> Result<Login, Refusal> + Send + 'static,
+    ) -> Option<Caller> {
         let Some(logins) = self.authenticator.sasl_state().map(|logins| logins.load_full()) else {
             return self.as_it_comes();
         };
         let (pre_auth, original) = (self.pre_auth(), self.info());
         let check = move || -> Result<_, Refusal> {
-            let login = match &credential {
-                Credential::Password(user, password) => logins.sasl.check_password(user, password, now_ms())?,
-                Credential::Bearer(token) => logins.sasl.check_bearer(token, now_ms())?,
-            };
-            // Use the shortest session lifetime among the mechanisms that accept this type of credential.
-            let is_bearer = matches!(credential, Credential::Bearer(_));
-            let mechanisms = logins.sasl.mechanisms().into_iter();
-            let matching = mechanisms.filter(|mechanism| (*mechanism == "OAUTHBEARER") == is_bearer);
+            let login = check(&logins.sasl)?;
+            let enabled = logins.sasl.mechanisms().into_iter();
+            let matching = enabled.filter(|mechanism| mechanisms.contains(mechanism));
             let lifetime = matching
                 .filter_map(|mechanism| logins.session_lifetime(mechanism, &login))
                 .min();

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use parking_lot::Mutex;
-use security::sasl::{Exchange, Login, Refusal, Step};
+use security::sasl::{Exchange, Login, Refusal, Step, kerberos};
 use weir_wire::{RequestHeader, Response};
 
 use super::{IncomingConnection, SaslState, now_ms};
@@ -22,6 +22,9 @@ use crate::connection::{Outcome, Request};
 
 /// SaslAuthenticate has one field. Unlimited tagged fields would let an unauthenticated client stall the thread.
 const MAX_FIELDS: usize = 64;
+
+/// The first byte of a client's first GSSAPI token. No API key starts with it.
+const GSSAPI_TAG: u8 = 0x60;
 
 const MIN_REAUTH_INTERVAL: Duration = Duration::from_secs(1);
 const ILLEGAL_STATE: i16 = ResponseError::IllegalSaslState.code();
@@ -95,6 +98,21 @@ impl Session {
     /// Whether the next frame is a raw SASL token for [`Session::step`] instead of a request.
     pub fn takes_bare_tokens(&self) -> bool {
         matches!(self.state.lock().stage, SaslStage::Exchanging { is_raw: true, .. })
+    }
+
+    /// Starts a raw exchange if the client opens with a GSSAPI token instead of SaslHandshake, which Kafka 3 allows.
+    pub(crate) fn detect_raw_gssapi(&self, frame: &[u8]) {
+        if frame.first() == Some(&GSSAPI_TAG)
+            && self.is_new()
+            && let Some(exchange) = self.sasl_state().sasl.begin(kerberos::MECHANISM)
+        {
+            let mut state = self.state.lock();
+            (state.stage, state.mechanism) = (SaslStage::Exchanging { exchange, is_raw: true }, kerberos::MECHANISM);
+        }
+    }
+
+    pub(crate) fn uses_gssapi(&self) -> bool {
+        self.state.lock().mechanism == kerberos::MECHANISM
     }
 
     /// Handles SASL requests, and rejects others without a valid session. `None` means: dispatch the request.

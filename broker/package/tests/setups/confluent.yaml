@@ -165,7 +165,7 @@ trust-store-of-the-jvm:
           -Djavax.net.ssl.trustStorePassword=store-secret
   listeners: [{at: "localhost:9092", protocol: SSL, admits: [certificate app], refuses: [anonymous, certificate stranger]}]
 
-kerberos:
+kerberos-without-its-keytab:
   nodes:
     - host: broker
       env:
@@ -178,7 +178,7 @@ kerberos:
           KafkaServer {
             com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab="/etc/kafka/secrets/broker.keytab";
           };
-  refusal: does not support Kerberos
+  refusal: cannot get the Kerberos key from the keytab /etc/kafka/secrets/broker.keytab
 
 role-based-access-control:
   nodes:

@@ -91,6 +91,15 @@ impl Settings {
         self.sasl.as_ref()
     }
 
+    /// A clone that logs in to the broker on `host`. GSSAPI works only with such a clone.
+    #[doc(hidden)]
+    pub fn for_host(&self, host: &str) -> Self {
+        Settings {
+            tls: self.tls.clone(),
+            sasl: self.sasl.as_ref().map(|sasl| sasl.for_host(host)),
+        }
+    }
+
     /// Performs the TLS handshake with `host`, if TLS is enabled. Errors have user-facing messages.
     pub async fn secure(&self, socket: TcpStream, host: &str) -> io::Result<Stream> {
         // Best effort: without `TCP_NODELAY`, small requests are merely delayed.

@@ -13,7 +13,7 @@ pub enum SaslError {
     /// Fetching from the identity provider or its file failed.
     #[error("cannot get {what} from {place}: {problem}")]
     Provider {
-        /// What was requested: signing keys or a token.
+        /// What was requested: keys, a token or a Kerberos ticket.
         what: &'static str,
         /// The file path, or the URL without its query.
         place: String,

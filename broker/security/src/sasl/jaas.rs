@@ -6,7 +6,7 @@ use std::iter::Peekable;
 use std::str::Chars;
 
 use super::mechanism::is_kafka_class;
-use super::{Hash, Mechanism, SaslError};
+use super::{Hash, Mechanism, SaslError, kerberos};
 use crate::Properties;
 
 pub(super) const JAAS: &str = "sasl.jaas.config";
@@ -23,8 +23,9 @@ pub(super) const LOGIN_MODULES: [(&str, Mechanism); 3] = [
 /// One login module with its options.
 #[derive(Debug, Default)]
 pub(super) struct Jaas {
-    /// `None` if `sasl.jaas.config` is not set.
+    /// `None` if `sasl.jaas.config` is not set, or is for Kerberos.
     pub(super) mechanism: Option<Mechanism>,
+    pub(super) is_kerberos: bool,
     pub(super) options: Properties,
 }
 
@@ -44,17 +45,20 @@ impl Jaas {
         if !CONTROL_FLAGS.iter().any(|known| known.eq_ignore_ascii_case(flag)) {
             return Err("needs the word required after the login module");
         }
-        let (_, mechanism) = LOGIN_MODULES
-            .iter()
-            .find(|(name, _)| is_kafka_class(module, name))
-            .ok_or(
+        let known = LOGIN_MODULES.iter().find(|(name, _)| is_kafka_class(module, name));
+        let is_kerberos = module == kerberos::LOGIN_MODULE;
+        if known.is_none() && !is_kerberos {
+            return Err(
                 "names an unsupported login module: use plain.PlainLoginModule, scram.ScramLoginModule or \
-             oauthbearer.OAuthBearerLoginModule of org.apache.kafka.common.security",
-            )?;
+                 oauthbearer.OAuthBearerLoginModule of org.apache.kafka.common.security, or \
+                 com.sun.security.auth.module.Krb5LoginModule",
+            );
+        }
         let (options, rest) = take_options(rest);
         match rest {
             [Token::End] => Ok(Jaas {
-                mechanism: Some(*mechanism),
+                mechanism: known.map(|(_, mechanism)| *mechanism),
+                is_kerberos,
                 options,
             }),
             [] => Err("must end with a semicolon"),

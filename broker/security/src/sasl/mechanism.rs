@@ -2,12 +2,12 @@
 
 use std::str::FromStr;
 
-use super::{Hash, SaslError};
+use super::{Hash, SaslError, kerberos};
 use crate::Properties;
 
-const ENABLED_MECHANISMS_PROPERTY: &str = "sasl.enabled.mechanisms";
+pub(super) const ENABLED_MECHANISMS_PROPERTY: &str = "sasl.enabled.mechanisms";
 
-/// A SASL mechanism.
+/// A SASL mechanism other than GSSAPI.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mechanism {
     /// PLAIN: sends the user name and password.
@@ -19,7 +19,7 @@ pub enum Mechanism {
 }
 
 impl Mechanism {
-    /// All supported mechanisms.
+    /// All variants.
     pub const ALL: [Mechanism; 4] = [
         Self::Plain,
         Self::Scram(Hash::Sha256),
@@ -42,34 +42,35 @@ impl Mechanism {
         let found = Self::ALL.into_iter().find(|it| it.name().eq_ignore_ascii_case(name));
         found.ok_or_else(|| {
             let supported = Self::ALL.map(Self::name).join(", ");
-            let problem = format!("names {name}, which is not supported: use one of {supported}");
+            let problem = format!("names {name}, which is not supported: use one of {supported}, GSSAPI");
             SaslError::invalid_setting(setting, problem)
         })
     }
 
-    /// A listener's enabled mechanisms. Defaults to both SCRAM variants.
+    /// A listener's enabled mechanisms, without GSSAPI. Defaults to both SCRAM variants.
     pub fn enabled(properties: &Properties) -> Result<Vec<Self>, SaslError> {
         let mut enabled = Vec::new();
-        for name in properties.list(ENABLED_MECHANISMS_PROPERTY) {
+        let names = properties.list(ENABLED_MECHANISMS_PROPERTY);
+        for name in names.iter().filter(|name| !kerberos::is_name(name)) {
             let mechanism = Self::parse(ENABLED_MECHANISMS_PROPERTY, name)?;
             if !enabled.contains(&mechanism) {
                 enabled.push(mechanism);
             }
         }
-        if enabled.is_empty() {
+        if names.is_empty() {
             enabled.extend(Hash::ALL.map(Self::Scram));
         }
         Ok(enabled)
     }
+}
 
-    /// A listener's settings, overridden by those prefixed with this mechanism's name.
-    pub(super) fn settings(self, properties: &Properties) -> Properties {
-        let prefix = format!("{}.", self.name().to_ascii_lowercase());
-        let own = properties
-            .iter()
-            .filter_map(|(name, value)| Some((name.strip_prefix(&prefix)?, value)));
-        properties.iter().chain(own).collect()
-    }
+/// A listener's settings, overridden by those prefixed with a mechanism's name.
+pub(super) fn settings_of(mechanism: &str, properties: &Properties) -> Properties {
+    let prefix = format!("{}.", mechanism.to_ascii_lowercase());
+    let own = properties
+        .iter()
+        .filter_map(|(name, value)| Some((name.strip_prefix(&prefix)?, value)));
+    properties.iter().chain(own).collect()
 }
 
 /// Parses a non-negative integer setting.

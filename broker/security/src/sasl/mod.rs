@@ -1,4 +1,4 @@
-//! SASL client and server: PLAIN (RFC 4616), SCRAM (RFC 5802, RFC 7677) and OAUTHBEARER (RFC 7628).
+//! SASL client and server: PLAIN (RFC 4616), SCRAM (RFC 5802, RFC 7677), OAUTHBEARER (RFC 7628) and GSSAPI (RFC 4752).
 //!
 //! Independent of the transport. Invariant: an unknown user and a wrong password get the same response after the same
 //! time.
@@ -10,6 +10,8 @@ mod endpoint;
 mod error;
 mod jaas;
 pub mod jaas_file;
+#[doc(hidden)]
+pub mod kerberos;
 mod login;
 mod mechanism;
 mod passwords;

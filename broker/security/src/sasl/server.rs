@@ -5,14 +5,16 @@ use std::{fmt, future, mem};
 
 use super::bearer::{self, Validator};
 use super::jaas::Jaas;
-use super::mechanism::check_class;
+use super::kerberos::{self, Acceptor, KerberosServer};
+use super::mechanism::{check_class, settings_of};
 use super::passwords::Passwords;
 use super::scram::{ScramServer, new_nonce};
 use super::{Credentials, Hash, Login, Mechanism, Refusal, SaslError, Step, plain, same_secret};
 use crate::Properties;
 
 const HANDLER_CLASS: &str = "sasl.server.callback.handler.class";
-const SUPPORTED_HANDLERS: [&str; 3] = [
+const SUPPORTED_HANDLERS: [&str; 4] = [
+    "SaslServerCallbackHandler",
     "PlainServerCallbackHandler",
     "ScramServerCallbackHandler",
     "OAuthBearerValidatorCallbackHandler",
@@ -27,6 +29,7 @@ struct Shared {
     stored: Arc<dyn Credentials>,
     passwords: Passwords,
     bearer: Option<Validator>,
+    kerberos: Option<Acceptor>,
 }
 
 impl Server {
@@ -35,7 +38,7 @@ impl Server {
         let mechanisms = Mechanism::enabled(properties)?;
         let (mut users, mut bearer) = (Jaas::default(), None);
         for mechanism in &mechanisms {
-            let settings = mechanism.settings(properties);
+            let settings = settings_of(mechanism.name(), properties);
             check_class(&settings, HANDLER_CLASS, &SUPPORTED_HANDLERS)?;
             let jaas = Jaas::from_properties(&settings)?;
             match mechanism {
@@ -54,38 +57,43 @@ impl Server {
             mechanisms,
             stored,
             bearer,
+            kerberos: kerberos_acceptor(properties)?,
         })))
     }
 
-    /// Checks a listener's mechanisms, JAAS options and key endpoint, without a request to the identity provider.
+    /// Checks a listener's mechanisms, JAAS options, keytab and key endpoint, without a request to the identity provider.
     pub fn check(properties: &Properties) -> Result<(), SaslError> {
         for mechanism in Mechanism::enabled(properties)? {
-            let settings = mechanism.settings(properties);
+            let settings = settings_of(mechanism.name(), properties);
             check_class(&settings, HANDLER_CLASS, &SUPPORTED_HANDLERS)?;
             let jaas = Jaas::from_properties(&settings)?;
             if mechanism == Mechanism::Bearer {
                 Validator::endpoint(&settings, &jaas)?;
             }
         }
-        Ok(())
+        kerberos_acceptor(properties).map(drop)
     }
 
     /// The names of the mechanisms, for SaslHandshake.
     pub fn mechanisms(&self) -> Vec<&'static str> {
-        self.0.mechanisms.iter().map(|it| it.name()).collect()
+        let kerberos = self.0.kerberos.iter().map(|_| kerberos::MECHANISM);
+        kerberos.chain(self.0.mechanisms.iter().map(|it| it.name())).collect()
     }
 
     /// Whether any client could currently authenticate.
     pub fn admits_anybody(&self) -> bool {
-        self.0.bearer.is_some() || self.0.passwords.has_users()
+        self.0.bearer.is_some() || self.0.kerberos.is_some() || self.0.passwords.has_users()
     }
 
     /// Starts an exchange, or returns `None` if the mechanism is not enabled.
     pub fn begin(&self, mechanism: &str) -> Option<Exchange> {
-        let mechanism = *self.0.mechanisms.iter().find(|it| it.name() == mechanism)?;
+        let state = match mechanism {
+            kerberos::MECHANISM if self.0.kerberos.is_some() => State::AwaitingTicket,
+            _ => State::Started(*self.0.mechanisms.iter().find(|it| it.name() == mechanism)?),
+        };
         Some(Exchange {
             server: self.clone(),
-            state: State::Started(mechanism),
+            state,
         })
     }
 
@@ -119,6 +127,17 @@ impl Server {
         }
     }
 
+    /// Checks the Kerberos token of an HTTP request. Reads the keytab and writes the replay cache.
+    #[doc(hidden)]
+    pub fn check_ticket(&self, token: &[u8]) -> Result<Login, Refusal> {
+        Ok(self.accept_ticket(token)?.0.login)
+    }
+
+    fn accept_ticket(&self, token: &[u8]) -> Result<(KerberosServer, Vec<u8>), Refusal> {
+        let disabled = || Refusal::invalid_credentials(kerberos::MECHANISM, "GSSAPI is not enabled");
+        self.0.kerberos.as_ref().ok_or_else(disabled)?.accept(token)
+    }
+
     /// Keeps the identity provider's keys up to date. Never returns.
     pub async fn keep_fresh(&self) {
         match &self.0.bearer {
@@ -131,6 +150,15 @@ impl Server {
     pub(super) fn passwords(&self) -> &Passwords {
         &self.0.passwords
     }
+}
+
+fn kerberos_acceptor(properties: &Properties) -> Result<Option<Acceptor>, SaslError> {
+    if !kerberos::is_enabled(properties) {
+        return Ok(None);
+    }
+    let settings = settings_of(kerberos::MECHANISM, properties);
+    check_class(&settings, HANDLER_CLASS, &SUPPORTED_HANDLERS)?;
+    Acceptor::new(&settings).map(Some)
 }
 
 impl fmt::Debug for Server {
@@ -148,11 +176,13 @@ pub struct Exchange {
 enum State {
     Started(Mechanism),
     Challenged(Box<ScramServer>),
+    AwaitingTicket,
+    AcceptedTicket(KerberosServer),
     Finished,
 }
 
 impl Exchange {
-    /// Processes the client's next message. May use milliseconds of CPU.
+    /// Processes the client's next message. May use milliseconds of CPU, and with GSSAPI accesses files.
     pub fn step(&mut self, message: &[u8], now_ms: i64) -> Result<Step, Refusal> {
         let shared = &self.server.0;
         let login = match mem::replace(&mut self.state, State::Finished) {
@@ -166,6 +196,21 @@ impl Exchange {
                 return Ok(Step::Challenge(challenge));
             }
             State::Challenged(challenged) => return challenged.finish(&*shared.stored, message, now_ms),
+            State::AwaitingTicket => {
+                let (accepted, reply) = self.server.accept_ticket(message)?;
+                self.state = State::AcceptedTicket(accepted);
+                return match reply.is_empty() {
+                    true => self.step(&[], now_ms),
+                    false => Ok(Step::Challenge(reply)),
+                };
+            }
+            State::AcceptedTicket(mut accepted) => {
+                let step = accepted.step(message)?;
+                if matches!(step, Step::Challenge(_)) {
+                    self.state = State::AcceptedTicket(accepted);
+                }
+                return Ok(step);
+            }
             State::Finished => {
                 let text = "Authentication failed: the SASL exchange is already complete";
                 return Err(Refusal::new(

@@ -4,9 +4,10 @@
 //! `RULE:pattern/replacement/` applies if the pattern matches the whole subject; a trailing `L` or `U` changes the
 //! case.
 
-use regex::{Captures, Regex};
+use regex::Regex;
 
 use super::TlsError;
+use crate::java_regex;
 
 pub(super) const RULES: &str = "ssl.principal.mapping.rules";
 
@@ -46,7 +47,8 @@ impl Rules {
                 pattern,
                 replacement,
                 case,
-            } => (anchored.is_match(subject)).then(|| case(&replace_all(pattern, subject, replacement))),
+            } => (anchored.is_match(subject))
+                .then(|| case(&java_regex::replace(pattern, subject, replacement, usize::MAX).text)),
         })
     }
 }
@@ -68,11 +70,9 @@ impl Rule {
             "U" => str::to_uppercase,
             _ => return Err(form()),
         };
-        let pattern = translate_java_regex(pattern);
-        let compile = |pattern: &str| Regex::new(pattern).map_err(|error| error.to_string());
         let rule = Rule::Replace {
-            pattern: compile(&pattern)?,
-            anchored: compile(&format!(r"\A(?:{pattern})\z"))?,
+            pattern: java_regex::compile(pattern)?,
+            anchored: java_regex::compile_anchored(pattern)?,
             replacement: replacement.to_owned(),
             case,
         };
@@ -88,65 +88,6 @@ fn split_at_slash(text: &str) -> Option<(&str, &str)> {
             (at, '/') => return Some((&text[..at], &text[at + 1..])),
             (_, '\\') => drop(chars.next()),
             _ => {}
-        }
-    }
-}
-
-/// In Java, `\d`, `\s` and `\w` match only ASCII, and `\<` is not a word boundary.
-fn translate_java_regex(pattern: &str) -> String {
-    let (mut out, mut chars) = (String::new(), pattern.chars());
-    while let Some(c) = chars.next() {
-        if c != '\\' {
-            out.push(c);
-            continue;
-        }
-        match chars.next() {
-            Some('d') => out.push_str("[[:digit:]]"),
-            Some('D') => out.push_str("[[:^digit:]]"),
-            Some('s') => out.push_str("[[:space:]]"),
-            Some('S') => out.push_str("[[:^space:]]"),
-            Some('w') => out.push_str("[[:word:]]"),
-            Some('W') => out.push_str("[[:^word:]]"),
-            Some(bracket @ ('<' | '>')) => out.push(bracket),
-            other => out.extend(['\\'].into_iter().chain(other)),
-        }
-    }
-    out
-}
-
-/// Like Java's `replaceAll`, which also replaces an empty match directly after another match.
-fn replace_all(pattern: &Regex, text: &str, replacement: &str) -> String {
-    let (mut out, mut copied, mut from) = (String::new(), 0, Some(0));
-    while let Some(groups) = from.and_then(|from| pattern.captures_at(text, from)) {
-        let found = groups.get_match();
-        out.push_str(&text[copied..found.start()]);
-        expand_replacement(&groups, replacement, &mut out);
-        copied = found.end();
-        from = match found.is_empty() {
-            true => text[copied..].chars().next().map(|next| copied + next.len_utf8()),
-            false => Some(copied),
-        };
-    }
-    out + &text[copied..]
-}
-
-/// Expands `$N` (the longest valid group number) and `${name}`. Any other `$` is literal.
-fn expand_replacement(groups: &Captures, replacement: &str, out: &mut String) {
-    let mut chars = replacement.chars();
-    while let Some(c) = chars.next() {
-        let rest = chars.as_str();
-        let numbered = (1..=rest.bytes().take_while(u8::is_ascii_digit).count())
-            .map_while(|digits| Some((rest[..digits].parse().ok().filter(|it| *it < groups.len())?, digits)))
-            .last()
-            .map(|(number, digits)| (groups.get(number), &rest[digits..]));
-        let named = rest.strip_prefix('{').and_then(|it| it.split_once('}'));
-        match (c, numbered.or(named.map(|(name, rest)| (groups.name(name), rest)))) {
-            ('\\', _) => out.extend(chars.next()),
-            ('$', Some((group, rest))) => {
-                out.push_str(group.map_or("", |it| it.as_str()));
-                chars = rest.chars();
-            }
-            _ => out.push(c),
         }
     }
 }

@@ -163,7 +163,8 @@ impl Pool {
                 "{address} does not serve tables: it must be a Weir broker whose weir.doors includes http"
             ))
         };
-        let authorization = self.security.authorization(connection.server).await;
+        let security = self.security.for_host(&address.host);
+        let authorization = security.authorization(connection.server).await;
         authorization.map_err(|error| Error::invalid(error.to_string()))?;
         let pending = match self.send_on(connection, &request).await {
             Ok(pending) => pending,
@@ -260,7 +261,8 @@ impl Pool {
         let address = &self.addresses[connection.broker];
         let failure = |was_sent, reason: String| Failure { was_sent, reason };
         let mut http = Request::builder();
-        let authorization = self.security.authorization(connection.server).await;
+        let security = self.security.for_host(&address.host);
+        let authorization = security.authorization(connection.server).await;
         if let Some(authorization) = authorization.map_err(|error| failure(false, error.to_string()))? {
             http = http.header(header::AUTHORIZATION, authorization);
         }

@@ -52,6 +52,7 @@ impl<S: Service> Connection<S> {
                 self.charge.is_none(),
                 "request memory was charged before authentication"
             );
+            session.detect_raw_gssapi(&frame);
             match session.takes_bare_tokens() {
                 true => self.handle_raw_token(session, frame).await?,
                 false => self.handle_login_request(session, frame, &mut version_requests).await?,
@@ -116,6 +117,10 @@ impl<S: Service> Connection<S> {
     /// After SaslHandshake v0, SASL tokens have only a size prefix and no header.
     async fn handle_raw_token(&mut self, session: &Session, token: Bytes) -> Result<(), Ended> {
         let reply = session.step(token).await.map_err(|_| Ended::NotLetIn)?.reply;
+        // GSSAPI ends with the client's message, whereas PLAIN ends with an empty reply.
+        if reply.is_empty() && session.uses_gssapi() {
+            return Ok(());
+        }
         let mut frame = Vec::with_capacity(4 + reply.len());
         frame.put_u32(reply.len() as u32);
         frame.extend(reply);

@@ -10,6 +10,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use zeroize::Zeroizing;
 
 use super::jaas::{JAAS, Jaas};
+use super::kerberos::{self, Initiator, KerberosClient};
 use super::mechanism::check_class;
 use super::scram::{ScramClient, new_nonce};
 use super::{Hash, Mechanism, SaslError, bearer, plain};
@@ -21,17 +22,20 @@ const MECHANISM: &str = "sasl.mechanism";
 /// A client's SASL mechanism and credentials. Clones share the cached token.
 #[derive(Clone)]
 pub struct Client {
-    mechanism: Mechanism,
     secret: Arc<Secret>,
+    /// The broker's host, which is part of its Kerberos principal.
+    host: Option<Arc<str>>,
 }
 
 enum Secret {
     Password {
+        mechanism: Mechanism,
         user: String,
         password: Zeroizing<String>,
         is_token: bool,
     },
     Bearer(Box<TokenSource>),
+    Kerberos(Arc<Initiator>),
 }
 
 impl Client {
@@ -46,50 +50,79 @@ impl Client {
             check_class(properties, name, &[class])?;
         }
         let jaas = Jaas::from_properties(properties)?;
-        let mechanism = match properties.get(MECHANISM).or(properties.get("sasl.mechanisms")) {
-            Some(name) => Mechanism::parse(MECHANISM, name)?,
-            None => jaas.mechanism.unwrap_or(Mechanism::Scram(Hash::Sha512)),
+        let name = properties.get(MECHANISM).or(properties.get("sasl.mechanisms"));
+        let secret = if name.map_or(jaas.is_kerberos, kerberos::is_name) {
+            Secret::Kerberos(Arc::new(Initiator::new(properties, &jaas)?))
+        } else {
+            let named = name.map(|name| Mechanism::parse(MECHANISM, name)).transpose()?;
+            match named.or(jaas.mechanism).unwrap_or(Mechanism::Scram(Hash::Sha512)) {
+                Mechanism::Bearer => Secret::Bearer(Box::new(TokenSource::new(properties, &jaas)?)),
+                mechanism => read_password_secret(mechanism, properties, &jaas)?,
+            }
         };
-        let secret = Arc::new(match mechanism {
-            Mechanism::Bearer => Secret::Bearer(Box::new(TokenSource::new(properties, &jaas)?)),
-            _ => read_password_secret(properties, &jaas)?,
-        });
-        Ok(Client { mechanism, secret })
+        let secret = Arc::new(secret);
+        Ok(Client { secret, host: None })
+    }
+
+    /// A clone that logs in to the broker on `host`. GSSAPI works only with such a clone.
+    #[doc(hidden)]
+    pub fn for_host(&self, host: &str) -> Self {
+        Client {
+            secret: self.secret.clone(),
+            host: Some(host.into()),
+        }
+    }
+
+    /// With GSSAPI, the keytab or ticket cache that logins read. It is empty for the default cache.
+    #[doc(hidden)]
+    pub fn kerberos_file(&self) -> Option<&str> {
+        match &*self.secret {
+            Secret::Kerberos(initiator) => Some(initiator.file()),
+            _ => None,
+        }
     }
 
     /// The name for SaslHandshake.
     pub fn mechanism(&self) -> &'static str {
-        self.mechanism.name()
+        match &*self.secret {
+            Secret::Password { mechanism, .. } => mechanism.name(),
+            Secret::Bearer(_) => Mechanism::Bearer.name(),
+            Secret::Kerberos(_) => kerberos::MECHANISM,
+        }
     }
 
-    /// Starts an exchange and returns the first message. OAUTHBEARER may have to fetch a token.
+    /// Starts an exchange and returns the first message. OAUTHBEARER may have to fetch a token, and GSSAPI a ticket.
     pub async fn begin(&self) -> Result<(ClientExchange, Vec<u8>), SaslError> {
-        let (scram, first) = match (&*self.secret, self.mechanism) {
-            (Secret::Bearer(tokens), _) => (
-                None,
+        let (state, first) = match &*self.secret {
+            Secret::Bearer(tokens) => (
+                State::SentCredentials,
                 bearer::encode_initial_response(&tokens.get().await?, &tokens.extensions),
             ),
-            (
-                Secret::Password {
-                    user,
-                    password,
-                    is_token,
-                },
-                Mechanism::Scram(hash),
-            ) => {
-                let (scram, first) = ScramClient::new(hash, user, password, *is_token, new_nonce());
-                (Some(scram), first)
+            Secret::Password {
+                mechanism: Mechanism::Scram(hash),
+                user,
+                password,
+                is_token,
+            } => {
+                let (scram, first) = ScramClient::new(*hash, user, password, *is_token, new_nonce());
+                (State::Scram(scram), first)
             }
-            (Secret::Password { user, password, .. }, _) => (None, plain::encode_message(user, password)),
+            Secret::Password { user, password, .. } => (State::SentCredentials, plain::encode_message(user, password)),
+            Secret::Kerberos(initiator) => {
+                let (kerberos, first) = initiator.begin(self.host.as_deref()).await?;
+                (State::Kerberos(kerberos), first)
+            }
         };
-        Ok((ClientExchange(scram), first))
+        Ok((ClientExchange(state), first))
     }
 
-    /// The credentials as an HTTP `Authorization` header. It contains the plain password, even with SCRAM.
+    /// The credentials as an HTTP `Authorization` header. It contains the plain password, even with SCRAM. With
+    /// GSSAPI, it is valid for one request.
     pub async fn authorization(&self) -> Result<String, SaslError> {
         match &*self.secret {
             Secret::Bearer(tokens) => Ok(format!("Bearer {}", *tokens.get().await?)),
             Secret::Password { user, password, .. } => Ok(basic_auth_header(user, password)),
+            Secret::Kerberos(_) => Ok(format!("Negotiate {}", BASE64_STANDARD.encode(self.begin().await?.1))),
         }
     }
 }
@@ -101,16 +134,23 @@ impl fmt::Debug for Client {
 }
 
 /// The client's state in a SASL exchange, after its first message.
-pub struct ClientExchange(Option<ScramClient>);
+pub struct ClientExchange(State);
+
+enum State {
+    SentCredentials,
+    Scram(ScramClient),
+    Kerberos(KerberosClient),
+}
 
 impl ClientExchange {
     /// Processes the server's reply and returns the next message, or `None` on success. May use milliseconds of CPU.
     pub fn step(&mut self, reply: &[u8]) -> Result<Option<Vec<u8>>, SaslError> {
         match &mut self.0 {
-            Some(scram) => scram.step(reply),
-            None if reply.is_empty() => Ok(None),
+            State::Scram(scram) => scram.step(reply),
+            State::Kerberos(kerberos) => kerberos.step(reply),
+            State::SentCredentials if reply.is_empty() => Ok(None),
             // Kafka rejects a bearer token with a non-empty challenge.
-            None => Err(SaslError::Server(
+            State::SentCredentials => Err(SaslError::Server(
                 "the server rejected the credentials; see its log for the reason",
             )),
         }
@@ -123,7 +163,7 @@ impl fmt::Debug for ClientExchange {
     }
 }
 
-fn read_password_secret(properties: &Properties, jaas: &Jaas) -> Result<Secret, SaslError> {
+fn read_password_secret(mechanism: Mechanism, properties: &Properties, jaas: &Jaas) -> Result<Secret, SaslError> {
     let given = |option: &str| {
         let value = jaas
             .options
@@ -138,6 +178,7 @@ fn read_password_secret(properties: &Properties, jaas: &Jaas) -> Result<Secret, 
         })
     };
     Ok(Secret::Password {
+        mechanism,
         user: given("username")?,
         password: Zeroizing::new(given("password")?),
         is_token: jaas.options.is_true("tokenauth"),

@@ -22,7 +22,7 @@ fn rejects_unsupported_or_unsafe_server_settings() {
     let unsecured =
         "org.apache.kafka.common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
     let cases: [(&[(&str, &str)], &str); 9] = [
-        (&[("sasl.enabled.mechanisms", "GSSAPI,PLAIN")], "names GSSAPI"),
+        (&[("sasl.enabled.mechanisms", "NTLM,PLAIN")], "names NTLM"),
         (
             &[("scram-sha-512.sasl.server.callback.handler.class", "com.example.Ldap")],
             "cannot load Java classes",
@@ -88,7 +88,7 @@ fn client_errors_name_the_missing_setting() {
     let cases: [(&[(&str, &str)], &str); 5] = [
         (&[], "has no username"),
         (&[("sasl.username", "alice")], "has no password"),
-        (&[("sasl.mechanism", "GSSAPI")], "names GSSAPI"),
+        (&[("sasl.mechanism", "NTLM")], "names NTLM"),
         (&[bearer], "token.endpoint.url is not set"),
         (
             &[
