@@ -137,8 +137,8 @@ def kcat() -> None:
 
 
 def debian(program: str) -> None:
-    """A program whose package has its name."""
-    if shutil.which(program):
+    """A package, unless it or a program of its name is installed."""
+    if shutil.which(program) or any(Path("/var/lib/dpkg/info").glob(f"{program}[.:]*md5sums")):
         return
     if not shutil.which("apt-get") or os.geteuid() != 0:
         raise Failure(f"{program} is not installed; install your system's package {program}, or run this as root on Debian")

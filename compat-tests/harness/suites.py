@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 
 from . import (adopt, backup, brokers, cluster, compaction, console, controllers, databases, disks, engines, exports, files, go,
-               grpc_clients, install, java, javascript, keys, link, logins, mirror, monitoring, paths, process, recordings,
+               grpc_clients, install, java, javascript, kerberos, keys, link, logins, mirror, monitoring, paths, process, recordings,
                redis_clients, schemas, secured, sql, sql_differential, tables, views)
 from .control import Control
 from .parallel import run_tasks
@@ -169,6 +169,7 @@ SUITES = {suite.name: suite for suite in [
           body=_differential("tiered"), profile="tiered", restarts=False, is_compared=True,
           before=partial(_age, check="differential.tiered.aged")),
     *logins.SUITES,
+    *kerberos.SUITES,
     Suite("secured", "Request sequences with logins and ACLs", install.kafka_version, _prepare_secured,
           body=_differential("secured"), profile="secured", restarts=False, is_compared=True),
     Suite("differential", "Request sequences of our own", install.kafka_version, _prepare_python_and_java,
