@@ -14,7 +14,7 @@ mod rpc;
 mod source;
 mod stall;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -67,6 +67,8 @@ struct View {
     has_stamped_source: bool,
     /// Per partition, the monotonic time until which reads may assume the view is running without asking its leader.
     readable_until_ms: Vec<AtomicU64>,
+    /// The last known end offset of each source partition. Refreshed only while the view is paused or stopped.
+    source_ends: Mutex<BTreeMap<i32, i64>>,
     schema_waits: Mutex<registered::SchemaWaits>,
     column_updates: columns::ColumnUpdates,
 }
@@ -103,6 +105,7 @@ impl Views {
         let (mut tasks, mut applied) = (JoinSet::new(), self.node.applied());
         let mut names = Vec::new();
         applied.mark_changed();
+        tasks.spawn(self.clone().track_sources_of_halted_views());
         loop {
             tokio::select! {
                 _ = &mut stop_rx => {
@@ -179,6 +182,7 @@ impl View {
             source_id,
             mapper: Mapper::from_spec(spec, keys, partitions as i32).map_err(|it| it.to_string())?,
             readable_until_ms: (0..partitions).map(|_| AtomicU64::new(0)).collect(),
+            source_ends: Mutex::default(),
             schema_waits: Mutex::default(),
             column_updates: Arc::default(),
         })
