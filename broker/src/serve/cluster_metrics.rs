@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use node::peers::PartitionStatus;
 use node::{Node, Partition};
 use weir_metrics::{Collector, Kind, TextWriter};
 use weir_network::peers::Cluster;
@@ -45,8 +44,6 @@ impl Collector for ClusterCollector {
 
 impl ClusterCollector {
     fn collect_counts(&self, out: &mut TextWriter, led: &[&Arc<Partition>]) {
-        let (own, lacking) = (self.0.meta().node_id, self.0.standing().lacking);
-        let is_lagging = |it: &&PartitionStatus| it.leader == Some(own) && it.in_sync.len() < it.replicas.len();
         let help = "1 on the active controller.";
         out.gauge("weir_controller_active", help, usize::from(self.0.is_controller()));
         let help = "1 while the controller confirms this node's metadata; otherwise retention, compaction and kv.ttl.ms pause.";
@@ -54,13 +51,19 @@ impl ClusterCollector {
         out.gauge("weir_metadata_confirmed", help, confirmed);
         out.gauge("weir_partitions_led", "Partitions led by this node.", led.len());
         let help = "Under-replicated partitions led by this node.";
-        let count = lacking.iter().filter(is_lagging).count();
+        let count = led.iter().filter(|it| is_under_replicated(&self.0, it)).count();
         out.gauge("weir_partitions_under_replicated", help, count);
         let help = "Partitions led by this node with fewer in-sync replicas than min.insync.replicas.";
         let count = led.iter().filter(|it| it.lacks_replicas()).count();
         out.gauge("weir_partitions_under_min_isr", help, count);
         let help = "Partitions in the cluster with no leader known to this node.";
-        let count = lacking.iter().filter(|it| it.leader.is_none()).count();
+        let count = self
+            .0
+            .standing()
+            .lacking
+            .iter()
+            .filter(|it| it.leader.is_none())
+            .count();
         out.gauge("weir_partitions_without_leader", help, count);
     }
 
@@ -88,4 +91,16 @@ impl ClusterCollector {
             out.sample(&[("node", &node.to_string())], f64::from(is_relayed));
         }
     }
+}
+
+/// Whether fewer replicas are in sync than the replication factor. In a reassignment, a leaving replica counts until it is removed.
+pub(super) fn is_under_replicated(node: &Node, partition: &Partition) -> bool {
+    let (image, id) = (node.image(), partition.id);
+    let assigned = image.topic_by_id(id.topic_id).and_then(|it| it.partition(id.partition));
+    assigned
+        .zip(node.peers().leaders().of(id))
+        .is_some_and(|(assigned, leader)| {
+            let in_sync = assigned.replicas.iter().filter(|it| leader.in_sync.contains(it));
+            in_sync.count() < assigned.target().count()
+        })
 }

@@ -244,10 +244,11 @@ async fn serve(
     )));
     metrics.register(Arc::new(node_metrics::TablesCollector(tables.clone())));
     kafka_metrics::start(&context, &server, &metrics);
-    metrics.register(context.rejected_records.clone());
+    metrics.register(Arc::new(node_metrics::RejectedRecordsCollector(context.clone())));
     if let Some(cluster) = &cluster {
         metrics.register(Arc::new(cluster_metrics::ClusterCollector(node.clone())));
         metrics.register(Arc::new(cluster_metrics::CommitThreadCollector(cluster.clone())));
+        tokio::spawn(weir_coordinator::service::measure_lag(context.clone()));
     }
     if let Some(traces) = traces {
         metrics.register(traces.clone());

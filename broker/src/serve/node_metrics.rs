@@ -7,6 +7,7 @@ use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC
 use node::{Node, Partition};
 use tables::Tables;
 use weir_coordinator::coordinator::{Coordinators, Service};
+use weir_kafka::api::Context;
 use weir_metrics::{Collector, Kind, TextWriter};
 
 use super::log_dir_metrics::{DISK_SIZE_HELP, FREE_SPACE_HELP};
@@ -22,11 +23,20 @@ impl Collector for TablesCollector {
         out.gauge("weir_tables_memory_bytes", help, memory.used());
         let help = "Memory limit above which rows with new keys are rejected (weir.tables.memory.bytes).";
         out.gauge("weir_tables_memory_max_bytes", help, memory.bound());
-        let help = "Keys hidden from reads of an open table because their latest record is not a valid row.";
+        let help = "Keys hidden from reads of an open table because their latest record is not a valid row, over this node's replicas.";
         out.family("weir_tables_skipped_keys", Kind::Gauge, help);
         for ((topic, reason), keys) in self.0.skipped().into_iter().take(MAX_SERIES) {
             out.sample(&[("topic", &topic), ("reason", reason.name())], keys);
         }
+    }
+}
+
+pub(super) struct RejectedRecordsCollector(pub(super) Arc<Context>);
+
+impl Collector for RejectedRecordsCollector {
+    fn collect(&self, out: &mut TextWriter) {
+        self.0.rejected_records.forget_deleted_topics(&self.0.node.image());
+        self.0.rejected_records.collect(out);
     }
 }
 

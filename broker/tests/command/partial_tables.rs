@@ -17,6 +17,10 @@ const KEYS: usize = 24;
 
 /// A cluster in which each node has two log directories.
 fn cluster(size: usize) -> Vec<Weir> {
+    cluster_with(size, &[])
+}
+
+pub(crate) fn cluster_with(size: usize, settings: &'static [&'static str]) -> Vec<Weir> {
     let subnet = crate::harness::unique_subnet();
     let nodes: Vec<_> = (1..=size).map(|node| format!("{node}@{subnet}.{node}:9391")).collect();
     let start = |node: usize| {
@@ -28,6 +32,7 @@ fn cluster(size: usize) -> Vec<Weir> {
             command.args(["serve", "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"]);
             command.args(["--node-id", &node.to_string(), "--cluster", &nodes]);
             command.args(["--set", &format!("log.dirs={dirs}/first,{dirs}/second")]);
+            command.args(settings.iter().flat_map(|setting| ["--set", *setting]));
             command.arg("--cluster-secret-file").arg(secret).stderr(Stdio::null());
             Weir::spawn(command, data)
         })
@@ -37,7 +42,7 @@ fn cluster(size: usize) -> Vec<Weir> {
 }
 
 /// Retries until `attempt` succeeds: elections may be under way.
-fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
+pub(crate) fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
     let begun = Instant::now();
     loop {
         match attempt() {

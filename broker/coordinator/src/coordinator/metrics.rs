@@ -1,82 +1,34 @@
 //! Metrics of all groups.
 //!
-//! Housekeeping takes a snapshot every few seconds, so that a scrape takes no lock that requests need. Only the high
-//! watermarks for the lag are read at scrape time. At most [`MAX_SERIES`] partitions get offset and lag series; a
-//! separate gauge counts the rest.
+//! Housekeeping takes a snapshot every few seconds, so that a scrape neither walks the groups nor waits for other nodes.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{Coordinators, Service, share_lag, transactions};
-use crate::group::{GroupMetrics, Shard};
+use super::{Coordinators, LagSample, Service, transactions};
+use crate::group::GroupMetrics;
 use weir_metrics::{Collector, Kind, TextWriter};
-
-/// Maximum number of (group, partition) pairs with their own series.
-const MAX_SERIES: usize = 10_000;
 
 /// Metric values at one point in time.
 #[derive(Debug, Default)]
 pub(super) struct Snapshot {
     sum: GroupMetrics,
-    offsets: Vec<CommittedOffsetSample>,
     transactions: transactions::Stats,
-    shares: share_lag::Stats,
-}
-
-#[derive(Debug)]
-struct CommittedOffsetSample {
-    group: Arc<str>,
-    topic: Arc<str>,
-    partition: i32,
-    offset: i64,
-}
-
-impl Snapshot {
-    fn add(&mut self, shard: &Shard) {
-        shard.add_metrics_to(&mut self.sum);
-        let remaining = MAX_SERIES - self.offsets.len();
-        let committed = |(group, topic, partition, offset): (&str, &str, i32, i64)| CommittedOffsetSample {
-            group: group.into(),
-            topic: topic.into(),
-            partition,
-            offset,
-        };
-        self.offsets
-            .extend(shard.committed_offsets().take(remaining).map(committed));
-    }
 }
 
 impl Coordinators {
     pub(super) fn take_snapshot(&self) {
-        let mut snapshot = Snapshot::default();
+        let mut sum = self.group_events.totals();
         for coordinator in self.groups.all() {
-            coordinator.with_shard(|shard| snapshot.add(shard));
+            coordinator.with_shard(|shard| shard.add_gauges_to(&mut sum));
         }
-        snapshot.transactions = transactions::Stats::collect(&self.transactions);
-        snapshot.shares = share_lag::Stats::collect(&self.shares, MAX_SERIES);
-        self.snapshot.store(Arc::new(snapshot));
-    }
-
-    fn collect_offsets(&self, snapshot: &Snapshot, out: &mut TextWriter) {
-        let Some(node) = self.node.upgrade() else { return };
-        snapshot.shares.write(&node, out);
-        let mut family = |name, help, value: &dyn Fn(&CommittedOffsetSample) -> Option<i64>| {
-            out.family(name, Kind::Gauge, help);
-            for (it, value) in snapshot.offsets.iter().filter_map(|it| Some((it, value(it)?))) {
-                let index = it.partition.to_string();
-                out.sample(
-                    &[("group", &it.group), ("topic", &it.topic), ("partition", &index)],
-                    value,
-                );
-            }
-        };
-        let help = "Offset that a group has committed for a partition.";
-        family("weir_group_committed_offset", help, &|it| Some(it.offset));
-        let help = "Records between a group's committed offset and the high watermark.";
-        family("weir_group_lag", help, &|it| {
-            let local = node.topics().partition(&it.topic, it.partition)?;
-            Some(local.reader().high_watermark().offset.saturating_sub(it.offset).max(0))
-        });
+        let transactions = transactions::Stats::collect(&self.transactions);
+        self.snapshot.store(Arc::new(Snapshot { sum, transactions }));
+        if let Some(node) = self.node.upgrade()
+            && let Err(unsent) = self.incomplete_lag.send(LagSample::take(self, &node))
+        {
+            self.lag.store(Arc::new(unsent.0));
+        }
     }
 }
 
@@ -107,21 +59,19 @@ impl Collector for Coordinators {
         out.family("weir_share_groups", Kind::Gauge, "Share groups by state.");
         out.sample(&[("state", "Empty")], sum.share_groups.empty);
         out.sample(&[("state", "Stable")], sum.share_groups.stable);
-        let not_serving = self.groups.not_serving();
-        let closed = not_serving
-            .iter()
-            .filter(|(_, service)| *service != Service::Loading)
-            .count();
+        let (mut serving, mut loading, mut closed) = (0, 0, 0);
+        self.groups.for_each(|coordinator| match coordinator.service() {
+            Service::Serving => serving += 1,
+            Service::Loading => loading += 1,
+            Service::Closed(_) => closed += 1,
+            Service::Elsewhere => {}
+        });
         out.family(
             "weir_group_coordinators",
             Kind::Gauge,
             "Group coordinators, one per partition of __consumer_offsets, by state.",
         );
-        for (state, count) in [
-            ("serving", self.groups.all().len().saturating_sub(not_serving.len())),
-            ("loading", not_serving.len() - closed),
-            ("closed", closed),
-        ] {
+        for (state, count) in [("serving", serving), ("loading", loading), ("closed", closed)] {
             out.sample(&[("state", state)], count);
         }
         let gauges = [
@@ -136,11 +86,6 @@ impl Collector for Coordinators {
                 "weir_group_pending_appends",
                 "Batches of group records that are not committed yet.",
                 sum.pending_appends,
-            ),
-            (
-                "weir_group_series_left_out",
-                "Committed offsets without their own series, because of the series limit.",
-                sum.offsets.saturating_sub(MAX_SERIES),
             ),
         ];
         for (name, help, value) in gauges {
@@ -192,7 +137,7 @@ impl Collector for Coordinators {
             "Group records skipped during loading because they could not be decoded.",
             self.groups.context.skipped_records.load(Ordering::Relaxed),
         );
-        self.collect_offsets(&snapshot, out);
+        self.lag.load().write(out);
         snapshot.transactions.write(out);
     }
 }

@@ -21,13 +21,13 @@
 mod append;
 mod checkpoint;
 mod groups;
+mod lag;
 mod load;
 mod metrics;
 mod partition;
 mod partition_watcher;
 mod settings;
 mod shards;
-mod share_lag;
 mod shares;
 mod transactions;
 
@@ -41,7 +41,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 
 pub use partition::{Answer, Coordinator, Orderer, Service};
@@ -50,6 +50,7 @@ pub use shards::{Orders, Shards};
 
 use crate::machine::Now;
 use crate::{group, share, transaction};
+use lag::LagSample;
 use metrics::Snapshot;
 use node::metadata::image::Image;
 use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
@@ -77,6 +78,11 @@ pub struct Coordinators {
     next_checkpoint_ms: AtomicU64,
     next_snapshot_ms: AtomicU64,
     snapshot: ArcSwap<Snapshot>,
+    group_events: Arc<group::Events>,
+    /// Passes samples to the task that queries the partitions' leaders. A single broker has no such task.
+    pub(crate) incomplete_lag: watch::Sender<LagSample>,
+    /// The sample that scrapes read.
+    pub(crate) lag: ArcSwap<LagSample>,
 }
 
 /// State shared by all coordinators of a node.
@@ -124,10 +130,14 @@ impl Coordinators {
         });
         let config = settings.groups.clone();
         let weak_node = Arc::downgrade(node);
+        let group_events = Arc::<group::Events>::default();
+        let events = group_events.clone();
         let new_groups = move || {
             let new_uuid = new_uuid.clone();
             let metadata = groups::metadata_source(&weak_node);
-            group::Shard::new(config.clone(), Box::new(move || new_uuid())).with_metadata(metadata)
+            group::Shard::new(config.clone(), Box::new(move || new_uuid()))
+                .with_metadata(metadata)
+                .with_events(events.clone())
         };
         let config = settings.transactions;
         let limit = (Limit::MaxTransactionMemoryBytes, config.max_memory_bytes);
@@ -143,6 +153,9 @@ impl Coordinators {
             next_checkpoint_ms: AtomicU64::new(0),
             next_snapshot_ms: AtomicU64::new(0),
             snapshot: ArcSwap::default(),
+            group_events,
+            incomplete_lag: watch::Sender::default(),
+            lag: ArcSwap::default(),
         }
     }
 

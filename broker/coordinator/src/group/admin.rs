@@ -89,7 +89,11 @@ impl Shard {
             for (topic, partition) in live_offsets(group, &self.runtime.appends, |_| true) {
                 tombstones.push(tombstone(&group.id, &topic, partition));
             }
-            self.runtime.counters.offset_deletions += (tombstones.len() - before) as u64;
+            self.runtime
+                .counters
+                .events
+                .offset_deletions
+                .add(tombstones.len() - before);
             tombstones.extend(group.tombstones());
             deleted.insert(Arc::clone(&group.id));
         }

@@ -42,7 +42,7 @@ impl Shard {
                     self.applied = self.applied.max(end);
                 }
                 Err(error) => {
-                    self.runtime.counters.failed_appends += 1;
+                    self.runtime.counters.events.failed_appends.add(1);
                     // The appender has already logged a warning.
                     tracing::debug!(target: LOG_TARGET, %error, "cannot append to the group's log");
                 }

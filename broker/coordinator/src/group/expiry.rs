@@ -57,7 +57,7 @@ pub(crate) fn expire(shard: &mut Shard) {
             continue;
         }
         let (expired, all_expired) = expired_offsets(group, runtime);
-        runtime.counters.offset_expirations += expired.len() as u64;
+        runtime.counters.events.offset_expirations.add(expired.len());
         if !expired.is_empty() {
             tombstones.extend(expired);
             touched.push(Arc::clone(&group.id));

@@ -1,5 +1,8 @@
 //! Metrics of a group shard.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use super::assigned;
 use super::classic::State;
 use super::group_entry::Kind;
@@ -10,14 +13,50 @@ use super::shard::Shard;
 pub(crate) struct Counters {
     /// Committed offsets, in all groups.
     pub(crate) offsets: usize,
-    pub(crate) share_epochs: u64,
-    pub(crate) completed_rebalances: u64,
-    pub(crate) consumer_epochs: u64,
-    pub(crate) streams_epochs: u64,
-    pub(crate) offset_commits: u64,
-    pub(crate) offset_expirations: u64,
-    pub(crate) offset_deletions: u64,
-    pub(crate) failed_appends: u64,
+    pub(crate) events: Arc<Events>,
+}
+
+/// Event counts. The shards of a node share them, so that they do not decrease when a shard is unloaded.
+#[derive(Debug, Default)]
+pub(crate) struct Events {
+    pub(crate) share_epochs: Count,
+    pub(crate) completed_rebalances: Count,
+    pub(crate) consumer_epochs: Count,
+    pub(crate) streams_epochs: Count,
+    pub(crate) offset_commits: Count,
+    pub(crate) offset_expirations: Count,
+    pub(crate) offset_deletions: Count,
+    pub(crate) failed_appends: Count,
+}
+
+impl Events {
+    /// Metrics in which only the `_total` fields are set.
+    pub(crate) fn totals(&self) -> GroupMetrics {
+        GroupMetrics {
+            share_epochs_total: self.share_epochs.get(),
+            completed_rebalances_total: self.completed_rebalances.get(),
+            consumer_epochs_total: self.consumer_epochs.get(),
+            streams_epochs_total: self.streams_epochs.get(),
+            offset_commits_total: self.offset_commits.get(),
+            offset_expirations_total: self.offset_expirations.get(),
+            offset_deletions_total: self.offset_deletions.get(),
+            failed_appends_total: self.failed_appends.get(),
+            ..GroupMetrics::default()
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Count(AtomicU64);
+
+impl Count {
+    pub(crate) fn add(&self, events: usize) {
+        self.0.fetch_add(events as u64, Ordering::Relaxed);
+    }
+
+    fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
 }
 
 /// Groups by state.
@@ -98,23 +137,23 @@ pub struct GroupMetrics {
 impl Shard {
     /// Returns the current metrics. Linear in groups and members, so do not call it per request.
     pub fn metrics(&self) -> GroupMetrics {
-        let mut metrics = GroupMetrics::default();
-        self.add_metrics_to(&mut metrics);
+        let mut metrics = self.runtime.counters.events.totals();
+        self.add_gauges_to(&mut metrics);
         metrics
     }
 
-    pub(crate) fn add_metrics_to(&self, metrics: &mut GroupMetrics) {
-        let counters = &self.runtime.counters;
-        metrics.offsets += counters.offsets;
+    pub(crate) fn with_events(mut self, events: Arc<Events>) -> Self {
+        self.runtime.counters.events = events;
+        self
+    }
+
+    pub(crate) fn offset_count(&self) -> usize {
+        self.runtime.counters.offsets
+    }
+
+    pub(crate) fn add_gauges_to(&self, metrics: &mut GroupMetrics) {
+        metrics.offsets += self.offset_count();
         metrics.pending_appends += self.runtime.appends.len();
-        metrics.completed_rebalances_total += counters.completed_rebalances;
-        metrics.consumer_epochs_total += counters.consumer_epochs;
-        metrics.share_epochs_total += counters.share_epochs;
-        metrics.streams_epochs_total += counters.streams_epochs;
-        metrics.offset_commits_total += counters.offset_commits;
-        metrics.offset_expirations_total += counters.offset_expirations;
-        metrics.offset_deletions_total += counters.offset_deletions;
-        metrics.failed_appends_total += counters.failed_appends;
         for group in self.groups.values() {
             let states = &mut metrics.groups;
             let (members, count) = match &group.kind {

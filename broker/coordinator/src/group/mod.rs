@@ -61,6 +61,7 @@ pub use config::{GroupConfig, MAX_NAME_BYTES};
 pub use consumer::{Assignor, CheckedHeartbeat, ConsumerConfig, Lookup, LookupResult};
 pub use group_error::{GroupError, append_error};
 pub use member_memory::MemberMemory;
+pub(crate) use metrics::Events;
 pub use metrics::{GroupMetrics, StateCounts};
 pub use offset_memory::OffsetMemory;
 pub use runtime::{Client, Effect, MetadataSource, Now, Response, Token, UuidSource};

@@ -83,7 +83,7 @@ impl Shard {
         if changes.is_empty() {
             return self.runtime.respond(token, response);
         }
-        self.runtime.counters.offset_commits += changes.len() as u64;
+        self.runtime.counters.events.offset_commits.add(changes.len());
         let records = changes.iter().map(Change::encode_record).collect();
         let role = producer.map(|producer| TransactionalAppend::Offsets(producer.id));
         let waiters = vec![Waiter::Stored { token, response }];

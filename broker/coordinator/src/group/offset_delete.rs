@@ -58,7 +58,7 @@ impl Shard {
                     .with_partitions(partitions),
             );
         }
-        self.runtime.counters.offset_deletions += tombstones.len() as u64;
+        self.runtime.counters.events.offset_deletions.add(tombstones.len());
         let response = Response::OffsetDelete(OffsetDeleteResponse::default().with_topics(topics));
         let last = append_tombstones(&mut self.runtime, tombstones, Some((token, response)));
         if let (Some(group), Some(last)) = (self.groups.get_mut(group_id), last) {

@@ -3,6 +3,7 @@
 //! Invariant: time, tasks, threads and other nodes are reached only through [`Broker`], and no decision depends on hash order or on an
 //! unbiased `select!`. The server implements the trait with tokio and sockets; the simulation runs the same code from a seed.
 
+mod end_offsets;
 mod peer_request;
 pub mod planted;
 pub mod share;
@@ -17,6 +18,8 @@ use consensus::AppendError;
 use kafka_protocol::ResponseError;
 use node::{Node, Partition};
 
+#[doc(hidden)]
+pub use end_offsets::measure_lag;
 pub use peer_request::PeerRequest;
 
 use crate::coordinator::Coordinators;

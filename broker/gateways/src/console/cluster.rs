@@ -40,6 +40,8 @@ pub(super) async fn get(request: &ConsoleRequest) -> Result<Value, ConsoleError>
     let sum = |of: fn(&Tiers) -> u64| tiered.iter().map(|(_, it)| it.sum(of)).sum::<Option<u64>>();
     let remote = (!tiered.is_empty())
         .then(|| json!({ "bytes": sum(|it| it.remote_bytes), "lag_bytes": sum(|it| it.upload_lag_bytes) }));
+    // A new topic has no rate yet and is left out. A topic whose offsets are unavailable makes the total unknown.
+    let per_second = topics.iter().filter_map(|it| it.per_second).reduce(|sum, it| sum + it);
     Ok(json!({
         "id": request.console.context.node().image().cluster_id(),
         "version": env!("CARGO_PKG_VERSION"),
@@ -52,7 +54,7 @@ pub(super) async fn get(request: &ConsoleRequest) -> Result<Value, ConsoleError>
         "partitions": topics.iter().map(|it| it.partitions).sum::<usize>(),
         "bytes": topics.iter().map(|it| it.bytes).sum::<Option<u64>>(),
         "remote": remote,
-        "per_second": topics.iter().filter_map(|it| it.per_second).reduce(|sum, it| sum + it),
+        "per_second": per_second.filter(|_| topics.iter().all(|it| it.records.is_some())),
     }))
 }
 

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use node::metadata::image::Image;
 use parking_lot::Mutex;
 use weir_metrics::{Collector, Kind, TextWriter};
 
@@ -27,6 +28,12 @@ struct RejectionCounter {
 }
 
 impl RejectedRecords {
+    /// Drops the series of topics that no longer exist.
+    #[doc(hidden)]
+    pub fn forget_deleted_topics(&self, image: &Image) {
+        self.0.lock().retain(|(topic, _), _| image.topic(topic).is_some());
+    }
+
     /// Counts one rejected record. `fix` builds the advice for the warning, and is called only if a warning is due.
     pub(super) fn record_rejection(&self, topic: &Arc<str>, reason: &'static str, fix: impl FnOnce() -> String) {
         let key = (topic.clone(), reason);

@@ -148,7 +148,7 @@ pub(crate) fn assignment_stored(
                 complete_sync(group, runtime, &member_id, sync_response(group, &member_id));
             }
             group.transition(State::Stable, runtime.now.wall_ms);
-            runtime.counters.completed_rebalances += 1;
+            runtime.counters.events.completed_rebalances.add(1);
         }
     }
 }

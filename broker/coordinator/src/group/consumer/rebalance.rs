@@ -101,7 +101,7 @@ pub(super) fn maybe_bump_epoch(group: &mut ConsumerGroup, needs_bump: bool, imag
     group.data.cached_hash = Some((image.offset(), hash));
     if needs_bump || hash != group.metadata_hash() {
         group.bump_epoch(hash);
-        runtime.counters.consumer_epochs += 1;
+        runtime.counters.events.consumer_epochs.add(1);
     }
 }
 

@@ -21,7 +21,7 @@ pub(super) fn maybe_bump_epoch(group: &mut ShareGroup, needs_bump: bool, image: 
     let bump = needs_bump || hash != group.metadata_hash();
     if bump {
         group.bump_epoch(hash);
-        runtime.counters.share_epochs += 1;
+        runtime.counters.events.share_epochs.add(1);
     }
     bump
 }

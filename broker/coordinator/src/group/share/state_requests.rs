@@ -167,7 +167,7 @@ pub(super) fn initialize(
 ) {
     if offsets.keys().any(|&it| group.state_partitions().is_initializing(it)) {
         group.bump_epoch(group.metadata_hash());
-        runtime.counters.share_epochs += 1;
+        runtime.counters.events.share_epochs.add(1);
     }
     group.update_state_partitions(|states| {
         for &partition in offsets.keys() {

@@ -169,5 +169,5 @@ pub(crate) fn resume_deadlines(group: &mut StreamsGroup, runtime: &mut Runtime) 
 fn bump_epoch(group: &mut StreamsGroup, template: Epoch, runtime: &mut Runtime) {
     let number = epoch_after(group.epoch());
     group.set_epoch_record(Epoch { number, ..template });
-    runtime.counters.streams_epochs += 1;
+    runtime.counters.events.streams_epochs.add(1);
 }

@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{ApiKey, FindCoordinatorRequest, ListOffsetsRequest, ListOffsetsResponse};
+use kafka_protocol::messages::{ApiKey, FindCoordinatorRequest, ListOffsetsResponse};
 use kafka_protocol::protocol::StrBytes;
 use node::metadata::topic_name::SHARE_GROUP_STATE_TOPIC;
 use node::{Node, Partition, TopicKey};
@@ -13,6 +12,7 @@ use uuid::Uuid;
 
 use crate::codec::share_state::{self, StateResult};
 use crate::group::MAX_NAME_BYTES;
+use crate::service::end_offsets::{self, LIST_OFFSETS_VERSION};
 use crate::service::peer_request::{call_leader, call_remote_leader, leader_of};
 use crate::service::{Broker, PeerRequest, timeout};
 use crate::share::state::{EpochEnd, Fence, OrderId, StateRequest, UNSET};
@@ -27,8 +27,6 @@ pub(super) const MAX_BACKOFF: Duration = Duration::from_millis(200);
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The version of FindCoordinator that is sent, and its key type for share-partitions.
 const FIND_COORDINATOR_VERSION_AND_KEY_TYPE: (i16, i8) = (6, 2);
-/// The version of ListOffsets that is sent, and its timestamp for the latest offset.
-const LIST_OFFSETS_VERSION_AND_TIMESTAMP: (i16, i64) = (6, -1);
 
 /// Resets a group's state for a partition. A start offset of −1 leaves the choice to `share.auto.offset.reset`.
 pub async fn initialize(
@@ -112,19 +110,9 @@ fn recovery_epoch(broker: &Arc<impl Broker>, key: &Key) -> Option<i32> {
 pub async fn end_offset(broker: &Arc<impl Broker>, topic_id: Uuid, partition: i32) -> Result<i64, Refused> {
     let name = broker.node().image().topic_by_id(topic_id).map(|it| it.name.clone());
     let name = name.ok_or(ResponseError::UnknownTopicId)?;
-    let (version, latest) = LIST_OFFSETS_VERSION_AND_TIMESTAMP;
-    let query = ListOffsetsPartition::default()
-        .with_partition_index(partition)
-        .with_timestamp(latest);
-    let topic = ListOffsetsTopic::default()
-        .with_name(StrBytes::from_string(name.to_string()).into())
-        .with_partitions(vec![query]);
-    let request = ListOffsetsRequest::default()
-        .with_replica_id((-1).into())
-        .with_topics(vec![topic]);
-    let request = PeerRequest::of(ApiKey::ListOffsets, version, &request);
+    let request = end_offsets::request([(&*name, vec![partition])].into());
     let response = call_leader(broker, (&name, partition), &request).await;
-    let response = response.and_then(|response| request.read::<ListOffsetsResponse>(response, version));
+    let response = response.and_then(|response| request.read::<ListOffsetsResponse>(response, LIST_OFFSETS_VERSION));
     let result = response.and_then(|mut response| response.topics.pop()?.partitions.pop());
     let result = result.ok_or(ResponseError::LeaderNotAvailable)?;
     ResponseError::try_from_code(result.error_code).map_or(Ok(result.offset), |error| Err(error.into()))
