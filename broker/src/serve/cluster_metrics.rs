@@ -94,7 +94,7 @@ impl ClusterCollector {
 }
 
 /// Whether fewer replicas are in sync than the replication factor. In a reassignment, a leaving replica counts until it is removed.
-pub(super) fn is_under_replicated(node: &Node, partition: &Partition) -> bool {
+fn is_under_replicated(node: &Node, partition: &Partition) -> bool {
     let (image, id) = (node.image(), partition.id);
     let assigned = image.topic_by_id(id.topic_id).and_then(|it| it.partition(id.partition));
     assigned

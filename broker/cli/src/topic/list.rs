@@ -1,7 +1,5 @@
 //! `weir topic list`.
 
-use std::collections::BTreeMap;
-
 use clap::Args;
 use serde::Serialize;
 
@@ -69,13 +67,6 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     let disks = cluster.disks().await?;
     warn_missing_sizes(&disks, &args.client.output);
     let troubles = &disks.troubles;
-    let by_topic = disks.sizes.as_ref().map(|sizes| {
-        let mut by_topic: BTreeMap<String, u64> = BTreeMap::new();
-        for ((topic, _), bytes) in sizes {
-            *by_topic.entry(topic.clone()).or_default() += bytes;
-        }
-        by_topic
-    });
     let is_wanted = |name: &str| args.filter.as_ref().is_none_or(|text| name.contains(text.as_str()));
     topics.retain(|topic| (args.all || !topic.is_internal) && is_wanted(&topic.name));
     // A user without permission to describe log directories cannot get the tiered storage status either.
@@ -84,9 +75,14 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     let remote = report::fetch_if_tiered(&cluster, &args.client.cluster, &names, &args.client.output).await;
     let listed = topics.into_iter().map(|topic| TopicEntry {
         remote_bytes: remote.remote_bytes(&topic.name),
-        bytes: by_topic
-            .as_ref()
-            .map(|sizes| sizes.get(&topic.name).copied().unwrap_or(0)),
+        bytes: disks.sizes.as_ref().and_then(|sizes| {
+            let each = topic.partitions.iter().map(|it| {
+                // A partition that no broker lists is new if it has a leader. Otherwise its size is unknown.
+                let listed = sizes.get(&(topic.name.clone(), it.index));
+                listed.copied().or(it.leader.map(|_| 0))
+            });
+            each.sum()
+        }),
         partitions: topic.partitions.len(),
         replication_factor: topic.partitions.iter().map(|it| it.replicas.len()).max().unwrap_or(0),
         impaired: (topic.partitions.iter())
