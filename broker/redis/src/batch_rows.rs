@@ -33,6 +33,10 @@ const TOO_MANY_KEYS: &str = "ERR a script or transaction can read at most 48 MiB
 /// The memory that a batch takes for each key that it has read or pinned, in addition to the key.
 const READ_OVERHEAD: usize = 128;
 
+/// Limits of the rows that an inline script remembers. They are searched linearly.
+const MAX_REMEMBERED_ROWS: usize = 48;
+const MAX_REMEMBERED_VALUE_BYTES: usize = 4 << 10;
+
 /// A larger batch writes its collections' records ahead, in separate batches: see [`staging`]. The margin is for head
 /// and owner records.
 const STAGING_THRESHOLD_BYTES: usize = tables::MAX_BYTES_TOGETHER - (512 << 10);
@@ -67,6 +71,9 @@ pub struct BatchRows<'t> {
     pub has_level_2: bool,
     /// Lists the table's committed keys. `None` if the thread must not block.
     pub list_keys: Option<ListKeys<'t>>,
+    /// See [`Rows::is_inline`].
+    #[doc(hidden)]
+    pub is_inline: bool,
     buffer: WriteBuffer,
     table: &'t str,
     subscriptions: &'t Subscriptions,
@@ -75,6 +82,8 @@ pub struct BatchRows<'t> {
     tracks_all_reads: bool,
     /// Keys already in the read set, with their rows' offsets. Avoids duplicate entries in scripts and transactions.
     read_set: HashMap<Bytes, Option<i64>>,
+    /// Rows of the read set that the running inline script need not look up again. Its writes in `buffer` hide them.
+    remembered: Vec<(Bytes, Option<Row>)>,
     /// The table's marker record, cached once it is in the read set.
     marker: Option<Option<Row>>,
     published_bytes: usize,
@@ -100,12 +109,14 @@ impl<'t> BatchRows<'t> {
             can_stage: false,
             has_level_2: false,
             list_keys: None,
+            is_inline: false,
             buffer: WriteBuffer::default(),
             table,
             subscriptions,
             scripts,
             tracks_all_reads: false,
             read_set: HashMap::new(),
+            remembered: Vec::new(),
             marker: None,
             published_bytes: 0,
             read_key_bytes: 0,
@@ -263,6 +274,9 @@ impl<'t> BatchRows<'t> {
     }
 
     fn read_tracked(&mut self, key: &Bytes) -> Result<Option<Row>, Halt> {
+        if let Some((_, row)) = self.remembered.iter().rfind(|(known, _)| known == key) {
+            return Ok(row.clone());
+        }
         let offset = |row: &Option<Row>| row.as_ref().map(|row| row.offset);
         if let Some(known) = self.read_set.get(key).copied() {
             let row = self.read_untracked(key)?;
@@ -279,7 +293,13 @@ impl<'t> BatchRows<'t> {
         self.read_memory += key.len() + READ_OVERHEAD;
         self.update_memory_charge()?;
         let row = self.turn.get_to_write(key)?;
-        if self.tracks_all_reads {
+        let fits = self.remembered.len() < MAX_REMEMBERED_ROWS
+            && row
+                .as_ref()
+                .is_none_or(|row| row.value.len() <= MAX_REMEMBERED_VALUE_BYTES);
+        if self.is_inline && self.is_in_script() && fits && self.uses_write_buffer(key) {
+            self.remembered.push((key.clone(), row.clone()));
+        } else if self.tracks_all_reads {
             self.read_set.insert(key.clone(), offset(&row));
         }
         Ok(row)
@@ -367,6 +387,7 @@ impl Rows for BatchRows<'_> {
 
     fn set_deadline(&mut self, deadline: Option<Deadline>) {
         self.deadline = deadline;
+        self.remembered.clear();
     }
 
     fn publish(&mut self, channel: &Bytes, message: &Bytes) -> Result<usize, Halt> {
@@ -384,6 +405,10 @@ impl Rows for BatchRows<'_> {
 
     fn is_in_script(&self) -> bool {
         self.deadline.is_some()
+    }
+
+    fn is_inline(&self) -> bool {
+        self.is_inline
     }
 
     fn has_level_2(&self) -> bool {

@@ -104,6 +104,11 @@ pub trait Rows {
     fn is_in_script(&self) -> bool {
         false
     }
+    /// Whether the thread also serves connections. A slow script then stops with [`BatchPause::Full`].
+    #[doc(hidden)]
+    fn is_inline(&self) -> bool {
+        false
+    }
     /// Whether the feature level `weir.version` is at least 2, so that all nodes can read the formats that level 2
     /// adds.
     fn has_level_2(&self) -> bool {
@@ -213,6 +218,8 @@ pub(crate) mod tests {
         pub(crate) scripts: Scripts,
         /// The memory charged in this process at the last write.
         pub(crate) charged_bytes: usize,
+        pub(crate) is_inline: bool,
+        pub(crate) began: Option<Instant>,
     }
 
     impl Rows for InMemory {
@@ -240,7 +247,11 @@ pub(crate) mod tests {
         }
 
         fn began(&self) -> Instant {
-            Instant::now()
+            self.began.unwrap_or_else(Instant::now)
+        }
+
+        fn is_inline(&self) -> bool {
+            self.is_inline
         }
 
         fn escapes(&self) -> bool {

@@ -52,7 +52,11 @@ fn parse(text: &[u8]) -> Option<(f64, bool)> {
 
 /// Formats a number like C's `%.17g`.
 pub(crate) fn format(score: f64) -> String {
-    if !score.is_finite() || score.fract() == 0.0 && score.abs() < 1e17 {
+    // Integers format much faster than floats. Zero may have a sign.
+    if (1.0..1e17).contains(&score.abs()) && score as i64 as f64 == score {
+        return (score as i64).to_string();
+    }
+    if !score.is_finite() || score == 0.0 {
         return format!("{score:.0}");
     }
     let trimmed = |digits: &str| digits.trim_end_matches('0').trim_end_matches('.').to_owned();

@@ -326,6 +326,18 @@ fn no_key_expires_within_a_script_or_a_transaction() {
 }
 
 #[test]
+fn pipelined_scripts_write_once_even_if_they_move_to_the_pool() {
+    let mut weir = start(&[]);
+    let mut client = Client::connect(&weir);
+    let script = |step| format!("EVAL redis.call('incr','n'){step}return(redis.call('get','n')) 0");
+    let [fast, slow, listing] = ["", SLOW, "redis.call('dbsize')"].map(script);
+    let commands = [&fast[..], &fast, &fast, &slow, &fast, &listing, &fast];
+    client.send(&commands);
+    assert_eq!(commands.map(|_| client.read_reply()).join(" "), "1 2 3 4 5 6 7");
+    weir.stop();
+}
+
+#[test]
 fn watch_notices_a_key_that_was_created_and_is_gone_again() {
     let mut weir = start(&[]);
     let (mut client, mut other) = (Client::connect(&weir), Client::connect(&weir));

@@ -1,7 +1,7 @@
 //! Executes a batch of commands as one optimistic transaction, and retries it if a concurrent write changes what it has read.
 
 use std::pin::pin;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use model::{Error, Result};
@@ -34,6 +34,8 @@ use crate::authorizer::{CREATE_TABLE, MUTATION_QUOTA_EXCEEDED, Permission};
 /// Maximum uncached keys loaded at a time.
 const MAX_PREFETCH_KEYS: usize = 256;
 const PREFETCH_THREADS: usize = 8;
+/// No script joins a batch that has run this long, because it would have too little of the inline time limit left.
+const SCRIPT_JOIN_LIMIT: Duration = Duration::from_millis(1);
 
 const LOADING: &str = "LOADING the table is still being loaded from its log; retry shortly";
 
@@ -59,6 +61,17 @@ impl Runner {
         let (mut may_wait, mut is_wide) = (false, false);
         let mut limit = if self.unbatched > 0 { 1 } else { at_most };
         let mut priority = None;
+        let (mut in_pool, mut has_script) = (false, false);
+        if input.any_command(needs_pool) {
+            (in_pool, has_script) = (
+                input.any_command(Command::is_slow),
+                input.any_command(Command::is_script),
+            );
+        }
+        // A pipeline of scripts must not keep the thread from its other connections.
+        if has_script && !out.is_empty() {
+            yield_now().await;
+        }
         let (done, failure) = loop {
             if priority.is_none() && self.inner.priorities.is_any_held() {
                 Box::pin(self.inner.priorities.wait_for_holders(self.session.topic.name())).await;
@@ -83,7 +96,7 @@ impl Runner {
             };
             let serving = waiter.map_or_else(|| Serving::new(&self.inner.waiters), Serving::for_waiter);
             let (mut batch, mut serving, (done, pause, mut effects)) =
-                self.execute(batch, serving, input, limit, out).await;
+                self.execute(batch, serving, input, limit, in_pool, out).await;
             self.read_uncommitted |= read_uncommitted && done > 0;
             if let Some(led) = led.filter(|_| done > 0 && batch.has_told()) {
                 self.leadership.get_or_insert_default().add(led);
@@ -98,6 +111,7 @@ impl Runner {
                         {
                             break (1, Some(told(&error)));
                         }
+                        in_pool |= has_script;
                         (may_wait, limit) = (true, limit.min(commands));
                         continue;
                     }
@@ -113,6 +127,11 @@ impl Runner {
                         (is_wide, limit) = (true, 1);
                         continue;
                     }
+                    // The script has reached a limit for running inline.
+                    Some(BatchPause::Full) if has_script && !in_pool => {
+                        in_pool = true;
+                        continue;
+                    }
                     _ => TOO_LARGE.to_owned(),
                 };
                 break (1, Some(failure));
@@ -123,7 +142,8 @@ impl Runner {
                 self.apply_side_effects(effects, begin);
                 break (done, None);
             }
-            if started.is_none() {
+            // Scripts tend to write the same collections, such as a queue. In a shared batch all but one would run again.
+            if started.is_none() && (!has_script || effects.heads.is_empty()) {
                 batch.share_batch();
             }
             // The writes stay in memory until they are appended.
@@ -164,9 +184,7 @@ impl Runner {
                 Ok(None) if started.get_or_insert_with(Instant::now).elapsed() < COMMAND_TIMEOUT => {
                     // Commands that run in the script pool get no priority, because they could block the table for
                     // seconds.
-                    if started.is_some_and(|started| started.elapsed() > STARVED_AFTER)
-                        && !input.any_command(needs_pool)
-                    {
+                    if started.is_some_and(|started| started.elapsed() > STARVED_AFTER) && !in_pool {
                         let table = self.session.topic.name();
                         priority = Some(Box::pin(self.inner.priorities.keep_or_acquire(table, priority.take())).await);
                     }
@@ -193,14 +211,15 @@ impl Runner {
         done
     }
 
-    /// Executes commands against `batch` and appends their replies to `out`. A script runs in its own batch, in the
-    /// script pool.
+    /// Executes commands against `batch` and appends their replies to `out`. With `in_pool`, executes one command
+    /// or transaction in the script pool.
     pub(super) async fn execute(
         &mut self,
         mut batch: CommandBatch,
         mut serving: Serving,
         input: &BatchInput<'_>,
         limit: usize,
+        in_pool: bool,
         out: &mut Replies,
     ) -> (CommandBatch, Serving, BatchOutcome) {
         if let BatchInput::Exec(_, watched) = input {
@@ -214,7 +233,7 @@ impl Runner {
                 Err(error) => return (batch, serving, (0, Some(error.into()), Effects::default())),
             }
         }
-        if !input.any_command(needs_pool) {
+        if !in_pool {
             let (table, client) = (self.session.topic.name(), &mut self.session.client);
             let outcome = execute_commands(
                 &self.inner,
@@ -222,6 +241,7 @@ impl Runner {
                 (&mut batch, &mut serving),
                 input,
                 limit,
+                in_pool,
                 out,
             );
             return (batch, serving, outcome);
@@ -246,6 +266,7 @@ impl Runner {
                 (&mut batch, &mut serving),
                 &input,
                 1,
+                in_pool,
                 out,
             );
             (batch, serving, outcome)
@@ -304,12 +325,14 @@ fn execute_commands(
     (batch, serving): (&mut CommandBatch, &mut Serving),
     input: &BatchInput<'_>,
     limit: usize,
+    in_pool: bool,
     out: &mut Replies,
 ) -> BatchOutcome {
     let mut context = inner.context(client);
     let mut rows = BatchRows::new(batch, table, &inner.subscriptions, &inner.scripts);
     let list_keys = keyspace::key_lister(inner, table);
-    rows.list_keys = input.any_command(needs_pool).then_some(&list_keys);
+    rows.list_keys = in_pool.then_some(&list_keys);
+    rows.is_inline = !in_pool;
     rows.can_stage = true;
     rows.has_level_2 = inner.cluster.is_none() || has_level_2(&inner.node.image());
     let (commands, first) = match input {
@@ -331,7 +354,8 @@ fn execute_commands(
     {
         let args = commands.get(first + done);
         let Ok(command) = Command::of(args) else { break };
-        let needs_new_batch = || command.blocks() || needs_pool(command) || is_listing(command, args);
+        let is_late_script = || command.is_script() && rows.began().elapsed() > SCRIPT_JOIN_LIMIT;
+        let needs_new_batch = || command.blocks() || command.is_slow() || is_late_script() || is_listing(command, args);
         if !matches!(command.does, Handler::Rows(_) | Handler::Talk(_)) || done > 0 && needs_new_batch() {
             break;
         }

@@ -12,6 +12,7 @@ use super::failure::unknown_outcome;
 use super::reply::Replies;
 use super::rows::told;
 use super::runner::{BatchInput, COMMAND_TIMEOUT, Runner, TOO_LARGE, TOO_MANY_CONFLICTS, with_timeout};
+use super::script_pool::needs_pool;
 
 impl Runner {
     /// Runs one command or transaction on `keys`. Returns false, without a reply, if it must be routed again.
@@ -59,7 +60,8 @@ impl Runner {
             let batch = with_timeout(topic.turn_apart(snapshot)).await?;
             // Clients never block on a table with several partitions.
             let serving = Serving::new(&self.inner.waiters);
-            let (batch, _, (_, pause, effects)) = self.execute(batch, serving, input, 1, out).await;
+            let in_pool = input.any_command(needs_pool);
+            let (batch, _, (_, pause, effects)) = self.execute(batch, serving, input, 1, in_pool, out).await;
             match pause {
                 None => match with_timeout(batch.decide()).await {
                     Ok(Some(_)) => {

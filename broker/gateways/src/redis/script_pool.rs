@@ -1,4 +1,4 @@
-//! Runs Lua and other slow commands on the blocking pool: they can take seconds, and the connection threads also serve Kafka clients.
+//! Runs slow scripts and commands on the blocking pool: they can take seconds, and the connection threads also serve Kafka clients.
 
 use std::sync::Arc;
 
@@ -32,13 +32,9 @@ impl Default for ScriptPool {
     }
 }
 
-/// Whether a command can keep its thread for seconds: it runs Lua, lists keys, or processes whole collections.
+/// Whether a command can keep its thread for seconds.
 pub(super) fn needs_pool(command: &Command) -> bool {
-    let is_slow = matches!(
-        command.name,
-        "script" | "copy" | "sort" | "sort_ro" | "lcs" | "zunion" | "zinter" | "zdiff"
-    );
-    is_slow || command.is_script() || command.lists_keys() || command.name.ends_with("store")
+    command.is_slow() || command.is_script()
 }
 
 impl BatchInput<'_> {

@@ -10,7 +10,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::CORRUPT;
-use super::page::{Item, Page};
+use super::page::{Entry, Item, Page};
 use crate::layout::{self, Id};
 use crate::memory::Charge;
 use crate::rows::{Done, Halt, Read, Rows};
@@ -121,7 +121,7 @@ impl Pages {
                 self.collect_range(rows, &child, within, found)?;
                 continue;
             }
-            found.0.push(item.first.clone());
+            found.0.push(item.first.to_bytes());
             found.1 += item.first.len();
             if found.1 > MAX_READ_BYTES {
                 return Err(READ_TOO_LARGE.into());
@@ -148,7 +148,7 @@ impl Pages {
             page.items.insert(
                 index,
                 Item {
-                    first,
+                    first: Entry::Shared(first),
                     page: 0,
                     count: 1,
                 },
@@ -230,7 +230,7 @@ impl Pages {
             return Err(CORRUPT.into());
         }
         if page.height == 0 {
-            return Ok(page.items.remove(rank as usize).first);
+            return Ok(page.items.remove(rank as usize).first.to_bytes());
         }
         let (index, rank) = page.child_at_rank(rank);
         let mut child = self.take_child(rows, page, index)?;

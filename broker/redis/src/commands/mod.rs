@@ -104,9 +104,11 @@ impl Command {
         let matches = |command: &&Command| command.name.as_bytes().eq_ignore_ascii_case(name);
         let hot = COMMANDS[..HOT_COMMANDS].iter().find(matches);
         hot.or_else(|| {
-            BY_NAME
-                .get(&name.get(..MAX_NAME_BYTES).unwrap_or(name).to_ascii_lowercase()[..])
-                .copied()
+            let mut buffer = [0; MAX_NAME_BYTES];
+            let lower = buffer.get_mut(..name.len())?;
+            lower.copy_from_slice(name);
+            lower.make_ascii_lowercase();
+            BY_NAME.get(&*lower).copied()
         })
     }
 
@@ -118,6 +120,16 @@ impl Command {
     /// Whether the command runs a Lua script.
     pub fn is_script(&self) -> bool {
         self.name.starts_with("eval")
+    }
+
+    /// Whether the command can keep its thread for seconds: it compiles Lua, lists keys, or processes whole collections.
+    #[doc(hidden)]
+    pub fn is_slow(&self) -> bool {
+        matches!(
+            self.name,
+            "script" | "copy" | "sort" | "sort_ro" | "lcs" | "zunion" | "zinter" | "zdiff"
+        ) || self.lists_keys()
+            || self.name.ends_with("store")
     }
 
     /// Whether the command iterates over the keyspace.

@@ -64,7 +64,7 @@ fn parse_format(mut format: &[u8]) -> mlua::Result<Vec<(Field, bool)>> {
     Ok(fields)
 }
 
-fn packed_size(format: &LuaString) -> mlua::Result<f64> {
+pub(super) fn packed_size(format: &LuaString) -> mlua::Result<f64> {
     let sizes = parse_format(&format.as_bytes())?
         .into_iter()
         .map(|(field, _)| match field {
@@ -75,7 +75,7 @@ fn packed_size(format: &LuaString) -> mlua::Result<f64> {
     sizes.sum()
 }
 
-fn pack(lua: &Lua, (format, values): (LuaString, Table), deadline: Deadline) -> mlua::Result<LuaString> {
+pub(super) fn pack(lua: &Lua, (format, values): (LuaString, Table), deadline: Deadline) -> mlua::Result<LuaString> {
     deadline.check()?;
     let (mut out, mut index) = (Vec::new(), 0);
     for (field, is_big) in parse_format(&format.as_bytes())? {
@@ -105,7 +105,7 @@ fn pack(lua: &Lua, (format, values): (LuaString, Table), deadline: Deadline) -> 
 }
 
 /// Returns the unpacked values, followed by the position of the next unread byte.
-fn unpack(
+pub(super) fn unpack(
     lua: &Lua,
     (format, data, start): (LuaString, LuaString, Option<f64>),
     deadline: Deadline,
@@ -149,13 +149,4 @@ fn unpack(
     }
     values.raw_push(at + 1)?;
     Ok(values)
-}
-
-/// The functions that the prelude wraps.
-pub(super) fn library(lua: &Lua, deadline: Deadline) -> mlua::Result<Table> {
-    lua.create_table_from([
-        ("pack", lua.create_function(move |lua, it| pack(lua, it, deadline))?),
-        ("unpack", lua.create_function(move |lua, it| unpack(lua, it, deadline))?),
-        ("size", lua.create_function(|_, format| packed_size(&format))?),
-    ])
 }

@@ -1,13 +1,15 @@
 //! The script cache of a node, keyed by digest. It is not persistent and evicts the oldest scripts when full; clients then resend them.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Instant;
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use bytes::Bytes;
 use parking_lot::RwLock;
 
-use super::Deadline;
+use super::{Interpreter, Limits, Source};
 use crate::commands::wrong_arity;
 use crate::elements::is_keyword;
 use crate::reply::Replies;
@@ -16,6 +18,11 @@ use crate::server_commands::{ServerContext, unknown_subcommand};
 
 pub(super) const MAX_SOURCE_BYTES: usize = 1 << 20;
 const ENTRY_OVERHEAD: usize = 256;
+/// A script that is always too slow to run inline is tried there once in this many calls.
+const INLINE_RETRY_INTERVAL: u32 = 32;
+
+/// A SHA-1 digest in lower-case hexadecimal.
+pub(super) type Digest = [u8; 40];
 
 /// Cached script sources by SHA-1 digest.
 #[derive(Default)]
@@ -23,22 +30,52 @@ pub struct Scripts(RwLock<ScriptCache>);
 
 #[derive(Default)]
 struct ScriptCache {
-    sources: HashMap<String, Bytes>,
-    by_age: VecDeque<String>,
+    sources: HashMap<Digest, Arc<Script>>,
+    by_age: VecDeque<Digest>,
     bytes: usize,
 }
 
+pub(super) struct Script {
+    pub(super) source: Bytes,
+    /// The number of consecutive calls that have not finished inline.
+    slow_calls: AtomicU32,
+}
+
+impl Script {
+    /// Whether to save this call an inline run that would probably fail. One failure may be due to a busy machine.
+    pub(super) fn skips_inline_run(&self) -> bool {
+        let skip =
+            |calls: u32| (calls > 2 && !calls.is_multiple_of(INLINE_RETRY_INTERVAL)).then(|| calls.wrapping_add(1));
+        self.slow_calls.fetch_update(Relaxed, Relaxed, skip).is_ok()
+    }
+
+    pub(super) fn record_inline_run(&self, has_finished: bool) {
+        match has_finished {
+            true => self.slow_calls.store(0, Relaxed),
+            false => _ = self.slow_calls.fetch_add(1, Relaxed),
+        }
+    }
+}
+
 /// The digest that identifies a script in `EVALSHA`.
-pub(super) fn sha1_hex(source: &[u8]) -> String {
+pub(super) fn sha1_hex(source: &[u8]) -> Digest {
     let digest = digest(&SHA1_FOR_LEGACY_USE_ONLY, source);
-    digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+    let nibble = |index: usize| digest.as_ref()[index / 2] >> (4 - index % 2 * 4) & 0xF;
+    std::array::from_fn(|index| b"0123456789abcdef"[usize::from(nibble(index))])
+}
+
+pub(super) fn parse_digest(name: &[u8]) -> Option<Digest> {
+    Some(Digest::try_from(name).ok()?.map(|byte| byte.to_ascii_lowercase()))
 }
 
 impl Scripts {
     /// Returns the source of the script with this digest.
     pub fn get(&self, name: &[u8]) -> Option<Bytes> {
-        let name = str::from_utf8(name).ok()?.to_ascii_lowercase();
-        self.0.read().sources.get(&name).cloned()
+        Some(self.find(&parse_digest(name)?)?.source.clone())
+    }
+
+    pub(super) fn find(&self, digest: &Digest) -> Option<Arc<Script>> {
+        self.0.read().sources.get(digest).cloned()
     }
 
     /// Caches a script and returns its digest.
@@ -46,8 +83,12 @@ impl Scripts {
         let name = sha1_hex(source);
         let cache = &mut *self.0.write();
         if source.len() <= MAX_SOURCE_BYTES && !cache.sources.contains_key(&name) {
-            cache.sources.insert(name.clone(), Bytes::copy_from_slice(source));
-            cache.by_age.push_back(name.clone());
+            let script = Script {
+                source: Bytes::copy_from_slice(source),
+                slow_calls: AtomicU32::new(0),
+            };
+            cache.sources.insert(name, Arc::new(script));
+            cache.by_age.push_back(name);
             cache.bytes += source.len() + ENTRY_OVERHEAD;
         }
         while cache.bytes > storage::memory::Budget::RedisScripts.bytes()
@@ -56,9 +97,9 @@ impl Scripts {
             cache.bytes -= cache
                 .sources
                 .remove(&oldest)
-                .map_or(0, |source| source.len() + ENTRY_OVERHEAD);
+                .map_or(0, |script| script.source.len() + ENTRY_OVERHEAD);
         }
-        name
+        name.escape_ascii().to_string()
     }
 }
 
@@ -67,7 +108,8 @@ pub(crate) fn script(context: &mut ServerContext<'_>, args: &[Bytes], out: &mut 
     let scripts = context.scripts;
     match (args[1].to_ascii_uppercase().as_slice(), &args[2..]) {
         (b"LOAD", [source]) => {
-            super::compile(super::Source::parse(source)?.body, Deadline::starting(Instant::now()))?;
+            let (body, limits) = (Source::parse(source)?.body, Limits::new(Instant::now(), false));
+            Interpreter::with(limits, |it| it.compile(&sha1_hex(source), body).map(drop))?;
             out.bulk(scripts.keep(source).as_bytes());
         }
         (b"EXISTS", names @ [_, ..]) => {

@@ -1,12 +1,13 @@
 //! Lua's pattern matcher cannot be interrupted, and some patterns take practically forever. So each match is first
 //! simulated here with a step limit.
 
-use mlua::{Lua, LuaString};
+use mlua::LuaString;
 
-use super::lua_error;
+use super::{Limits, lua_error};
 
 /// Maximum steps per match. Pattern length is limited too, because Lua's recursion depth grows with it.
 const MAX_STEPS: usize = 10_000_000;
+const MAX_INLINE_STEPS: usize = 100_000;
 const MAX_PATTERN_BYTES: usize = 512;
 /// Bytes compared per step in a plain-text search.
 const PLAIN_BYTES_PER_STEP: usize = 256;
@@ -14,9 +15,11 @@ const TOO_COMPLEX: &str = "the pattern takes too long to match, exceeds 512 byte
 
 /// Fails if the Lua string function `function` would exceed the step limit on these arguments.
 pub(super) fn check_cost(
-    _: &Lua,
     (text, pattern, function, from): (LuaString, LuaString, String, Option<f64>),
+    limits: &Limits,
 ) -> mlua::Result<()> {
+    limits.deadline.check()?;
+    let max_steps = if limits.is_inline { MAX_INLINE_STEPS } else { MAX_STEPS };
     let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
     // Lua 5.1 truncates a pattern at the first NUL byte.
     let effective = pattern.split(|byte| *byte == 0).next().unwrap_or_default();
@@ -33,18 +36,29 @@ pub(super) fn check_cost(
                 .saturating_sub(pattern.len())
                 .saturating_mul(pattern.len())
                 / PLAIN_BYTES_PER_STEP
-                <= MAX_STEPS
+                <= max_steps
         }
-        false => effective.len() <= MAX_PATTERN_BYTES && simulate_match(&text, effective, &function, from).is_ok(),
+        false => {
+            effective.len() <= MAX_PATTERN_BYTES && simulate_match(&text, effective, &function, from, max_steps).is_ok()
+        }
     };
-    if is_cheap { Ok(()) } else { lua_error(TOO_COMPLEX) }
+    match is_cheap {
+        true => Ok(()),
+        false => limits.before_slow_step().and(lua_error(TOO_COMPLEX)),
+    }
 }
 
 struct TooComplex;
 
-fn simulate_match(text: &[u8], pattern: &[u8], function: &str, mut at: usize) -> Result<(), TooComplex> {
+fn simulate_match(
+    text: &[u8],
+    pattern: &[u8],
+    function: &str,
+    mut at: usize,
+    steps_left: usize,
+) -> Result<(), TooComplex> {
     let anchored = pattern.strip_prefix(b"^").filter(|_| function != "gmatch");
-    let mut search = MatchSimulator { text, steps: 0 };
+    let mut search = MatchSimulator { text, steps_left };
     while at <= text.len() {
         let end = search.match_at(at, anchored.unwrap_or(pattern))?;
         if anchored.is_some() || end.is_some() && !function.starts_with('g') {
@@ -57,17 +71,13 @@ fn simulate_match(text: &[u8], pattern: &[u8], function: &str, mut at: usize) ->
 
 struct MatchSimulator<'t> {
     text: &'t [u8],
-    steps: usize,
+    steps_left: usize,
 }
 
 impl MatchSimulator<'_> {
     fn charge_steps(&mut self, steps: usize) -> Result<(), TooComplex> {
-        self.steps += steps;
-        if self.steps > MAX_STEPS {
-            Err(TooComplex)
-        } else {
-            Ok(())
-        }
+        self.steps_left = self.steps_left.checked_sub(steps).ok_or(TooComplex)?;
+        Ok(())
     }
 
     /// Matches `pattern` at position `at`, and returns the end of the match.
