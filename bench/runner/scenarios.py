@@ -17,6 +17,7 @@ SUMMARIES = {
     "metadata-age": "startup time and disk use as the metadata log grows",
     "moving": "migration from Kafka with `weir link` and `weir adopt`",
     "rebalance": "cluster resizing under load (needs pip install confluent-kafka)",
+    "redis-scripts": "Lua scripts and BullMQ jobs against Redis (needs redis-server and npm)",
     "scaling": "cost per row of imports, index builds, backfills and recovery at two sizes",
     "scans": "table scans with each codec (needs pip install duckdb)",
     "sql-http": "a filter and a group-by in SQL against the same table query over HTTP",

@@ -14,7 +14,7 @@ part_lint() {
     # Packages are also built with an older Python than the tests need.
     check mypy --python-version 3.10 broker/package/*.py
     check mypy bench/scenarios/{two_builds,metadata_age,rebalance,commits,views,table_memory}.py \
-        bench/scenarios/{group_memory,lookups,scaling,side_by_side,sql_http}.py
+        bench/scenarios/{group_memory,lookups,redis_scripts,scaling,side_by_side,sql_http}.py
     # The tests do not install DuckDB or psycopg for this.
     check mypy --follow-imports=silent --disable-error-code import-not-found bench/scenarios/{scans,tpch}.py
     MYPYPATH=compat-tests check mypy --follow-imports=silent -m harness.controllers
