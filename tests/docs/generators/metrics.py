@@ -1,6 +1,8 @@
 """metrics.md, from the `/metrics` of a cluster and of a single broker with every feature in use."""
 
 import re
+import socket
+import struct
 from collections import defaultdict
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -23,7 +25,7 @@ is in use. The label `dir` appears only on a broker with several log directories
 # A metric goes under the title whose pattern matches the longest prefix of its name.
 SECTIONS = {
     "Requests, limits and quotas": r"weir_(request|response|fetch|limit|quota)",
-    "Connections": r"weir_(connection|accept|network)",
+    "Connections": r"weir_(connection|accept|network|old_client)",
     "Security": r"weir_(handshakes|logins|tls|audit)",
     "Topics": r"weir_(topic|all_topics)",
     "Partitions": r"weir_(partitions|log_|stalls)",
@@ -84,6 +86,7 @@ def _single_broker(sandbox: Sandbox) -> Broker:
     broker.weir(f"link create old --bootstrap {workload.link_source(broker)} --topics remote")
     broker.weir("config set --client-metrics all metrics=*")
     kafka.push_telemetry(broker.address)
+    _act_as_old_client(broker.address)
     broker.weir("topic create tiered --config remote.storage.enable=true")
     # A table that skips one record and rejects another.
     broker.weir("topic create invalid --config cleanup.policy=compact")
@@ -94,6 +97,16 @@ def _single_broker(sandbox: Sandbox) -> Broker:
     broker.weir("view create latest --from invalid")
     broker.weir("view wait latest")
     return broker
+
+
+def _act_as_old_client(address: str) -> None:
+    """Sends the headers of ApiVersions 1 and Produce 2, and waits for the broker to close the connection."""
+    host, port = address.rsplit(":", 1)
+    with socket.create_connection((host, int(port)), timeout=60) as connection:
+        for key, version in ((18, 1), (0, 2)):
+            connection.sendall(struct.pack(">ihhih", 10, key, version, 0, -1))
+        while connection.recv(4096):
+            pass
 
 
 def _complete_scrape(brokers: list[Broker]) -> dict[str, Family]:

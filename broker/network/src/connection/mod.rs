@@ -16,6 +16,7 @@ pub mod frames;
 pub mod handover;
 pub mod limits;
 mod misdirected;
+mod old_clients;
 mod output;
 pub mod postgres;
 pub mod response_memory;

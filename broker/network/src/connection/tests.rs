@@ -22,6 +22,7 @@ mod files;
 mod large;
 mod limits;
 mod memory;
+mod old_clients;
 mod quotas;
 
 /// Upper bound on waiting for an expected event.

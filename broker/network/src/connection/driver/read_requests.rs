@@ -15,6 +15,7 @@ use weir_wire::{RequestHeader, versions};
 use super::super::budget::{Grant, MemoryCharge, Pool};
 use super::super::frames::FrameError;
 use super::super::limits::{DECODED_MULTIPLE, FRAME_STEP, FREE_BYTES, SMALL_FRAME, WAITING_BYTES};
+use super::super::old_clients;
 use super::super::response_memory::{POLL_INTERVAL, may_have_large_response};
 use super::super::service::{Outcome, Request, Service};
 use super::{Connection, Ended, PendingResponse, defer_if_large, ready_response_bytes};
@@ -307,6 +308,7 @@ impl<S: Service> Connection<S> {
         let (mut is_sasl, mut api_version) = (false, 0);
         let (outcome, api) = match RequestHeader::decode(&mut frame) {
             Ok(header) => {
+                old_clients::check_served(&self.shared.metrics.old_clients, &self.info, &header);
                 let api = versions::position(header.api.key).unwrap_or(usize::MAX);
                 api_version = header.api_version;
                 let is_barrier = len > LARGE_REQUEST && may_have_large_response(header.api.key);
@@ -327,7 +329,10 @@ impl<S: Service> Connection<S> {
                 };
                 (outcome, api)
             }
-            Err(error) => (Outcome::Close(error.to_string().into()), usize::MAX),
+            Err(error) => {
+                old_clients::check_rejected(&self.shared.metrics.old_clients, &self.info, &error, frame);
+                (Outcome::Close(error.to_string().into()), usize::MAX)
+            }
         };
         let is_barrier = is_sasl || matches!(outcome, Outcome::Large(_));
         let outcome = defer_if_large(outcome, &self.responses);
