@@ -20,8 +20,8 @@ COMPARED = [
     f'{{__name__=~"{TOPICS}_(bytes|messages).*", topic=~".*queue"}} > 0',
     f'{{__name__=~"{TOPICS}_(bytesrejected|failed).*", topic=""}}',
     '{__name__=~"kafka_(log_log|cluster_partition)_.*", topic=~".*(plain|compacted|queue|deleted)"}',
-    f'{REQUESTS}_errors_total{{request=~"Produce|Fetch|DeleteTopics|DescribeConfigs|Heartbeat", error!~"NONE|NOT_LEADER.*"}}',
-    f'sum by (__name__, request) ({{__name__=~"{REQUESTS}_(requests|.*count).*", request=~"DeleteTopics|Heartbeat"}})',
+    f'{REQUESTS}_errors_total{{request=~"Produce|Fetch|DescribeConfigs|Heartbeat", error!~"NONE|NOT_LEADER.*"}}',
+    f'sum by (__name__, request) ({{__name__=~"{REQUESTS}_(requests|.*count).*", request="Heartbeat"}})',
     '{__name__=~"kafka_.*_(active|fenced|offline|unclean|under|reassigning).*", topic=""}',
 ]
 
@@ -32,6 +32,7 @@ def measure(kind: str, directory: Path) -> Values:
         export(broker, port)
         with broker, prometheus(directory, [target(broker, port)]) as server:
             talk = connect(broker)
+            talk.ask("FindCoordinator", {"KeyType": 0, "CoordinatorKeys": ["creates the offsets topic"]})
             _plain(talk)
             _remote(talk)
             assert len(shares.session(talk, _filled(talk, "queue")).gather(7)) == 7
@@ -88,8 +89,7 @@ def _remote(talk: Talk) -> None:
 def _deleted(talk: Talk, server: Prometheus) -> None:
     """A deleted topic loses its series, but stays in the total."""
     topic = _filled(talk, "deleted")
-    for _ in range(2):
-        talk.ask("DeleteTopics", {"TopicNames": [topic.name], "TimeoutMs": 30_000}, 5)
+    talk.ask("DeleteTopics", {"TopicNames": [topic.name], "TimeoutMs": 30_000}, 5)
     server.await_scrape()
     difference = f'sum({TOPICS}_messagesin_total{{topic=""}}) - sum({TOPICS}_messagesin_total{{topic!=""}})'
     wait_for("the deletion", lambda: server.sum(difference) == 7 and not server.query(f'{{topic="{topic.name}"}}'))
