@@ -32,7 +32,7 @@ jobs:
       - name: Prepare
         run: |
           apt-get update
-          apt-get install -y --no-install-recommends ca-certificates dpkg-dev python3 tzdata
+          apt-get install -y --no-install-recommends busybox-static ca-certificates dpkg-dev libgssapi-krb5-2 python3 tzdata
           # The packages take their date from git, and another user owns the checkout.
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Build

@@ -5,6 +5,7 @@
 
 `docker load`, `podman load` and `skopeo` read the archive. In it are the binary, the few libraries that it loads, their
 licences, CA roots, time zones and a configuration; no shell or package manager. The same input gives the same bytes.
+`--testcontainers` adds a shell and the start scripts of Kafka's images.
 """
 
 import argparse
@@ -37,6 +38,13 @@ DEFAULTS = "/usr/share/weir/defaults.properties"
 # Not the bundle in /etc/ssl, which also has the build machine's private CAs.
 PUBLIC_ROOTS = Path("/usr/share/ca-certificates/mozilla")
 TIME_ZONES = Path("/usr/share/zoneinfo")
+# The broker loads it only if Kerberos is configured, so `ldd` does not list it.
+GSSAPI = "libgssapi_krb5.so.2"
+# For Kerberos logins. Engines mount it writable even under a read-only root.
+REPLAY_CACHE = "/dev/shm"
+BUSYBOX = Path("/bin/busybox")
+KAFKA_RUN = "/etc/kafka/docker/run"
+CONFLUENT_SCRIPTS = "/etc/confluent/docker"
 PORTS = ("9092/tcp", "9644/tcp")
 SECOND = 10**9
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
@@ -62,12 +70,19 @@ class Root:
         entry.type = tarfile.DIRTYPE
         self.tar.addfile(entry)
 
-    def file(self, path: str, content: bytes, mode: int = 0o644) -> None:
+    def file(self, path: str, content: bytes, mode: int = 0o644, owner: int = 0) -> None:
         """A file with this content."""
         self.folder(str(Path(path).parent))
-        entry = self._entry(path.strip("/"), 0, mode)
+        entry = self._entry(path.strip("/"), owner, mode)
         entry.size = len(content)
         self.tar.addfile(entry, io.BytesIO(content))
+
+    def link(self, path: str, target: str) -> None:
+        """A symbolic link."""
+        self.folder(str(Path(path).parent))
+        entry = self._entry(path.strip("/"), 0, 0o777)
+        entry.type, entry.linkname = tarfile.SYMTYPE, target
+        self.tar.addfile(entry)
 
     def close(self) -> bytes:
         """The layer as a tar archive."""
@@ -87,15 +102,54 @@ def libraries(binary: Path) -> list[Path]:
     return [Path(path) for path in re.findall(r"(/\S+) \(0x", listed)]
 
 
-def licence(library: Path) -> tuple[str, bytes]:
-    """The package of a library, and its licence."""
-    for path in (library, library.resolve()):
-        found = subprocess.run(["dpkg-query", "-S", path], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True,
-                               check=False)
-        if found.returncode == 0:
-            package = found.stdout.split(":")[0]
-            return package, Path(f"/usr/share/doc/{package}/copyright").read_bytes()
-    raise SystemExit(f"image: no package provides {library}, so its licence is unknown: build the image on Debian or Ubuntu")
+def broker_libraries(binary: Path) -> list[Path]:
+    """The libraries that the broker is linked with, and those of Kerberos."""
+    linked = libraries(binary)
+    gssapi = next(path for path in linked if path.name.startswith("libc.so")).with_name(GSSAPI)
+    if not gssapi.exists():
+        raise SystemExit(f"image: {gssapi} does not exist: install libgssapi-krb5-2")
+    return sorted({*linked, gssapi, *libraries(gssapi)})
+
+
+def package_of(file: Path) -> str:
+    """The Debian package that installed a file, with its architecture if several may be installed."""
+    for path in (file, file.resolve()):
+        found = subprocess.run(["dpkg-query", "-S", path], capture_output=True, text=True, check=False)
+        # Lines about diversions have spaces before the colon.
+        if owner := re.search(r"(?m)^(\S+): ", found.stdout):
+            return owner[1]
+    raise SystemExit(f"image: no package provides {file}, so its licence is unknown: build the image on Debian or Ubuntu")
+
+
+def add_licences(root: Root, files: list[Path]) -> None:
+    """Adds the licences of the packages of these files, the texts that they refer to, and the versions of their sources."""
+    packages = sorted(set(map(package_of, files)))
+    notices = [Path("/usr/share/doc", package.partition(":")[0], "copyright") for package in packages]
+    text = b"".join(notice.read_bytes() for notice in notices)
+    common = [path for path in sorted(Path("/usr/share/common-licenses").iterdir()) if bytes(path) in text]
+    for path in notices + common:
+        root.file(str(path), path.read_bytes())
+    query = ["dpkg-query", "--show", "--showformat=${Package}: apt-get source ${source:Package}=${source:Version}\n", *packages]
+    root.file("/usr/share/doc/weir/SOURCES", subprocess.check_output(query))
+
+
+def add_start_scripts(root: Root) -> None:
+    """Adds BusyBox, and the commands of Apache's and Confluent's images that Testcontainers runs."""
+    if not BUSYBOX.exists() or package_of(BUSYBOX) != "busybox-static":
+        raise SystemExit("image: --testcontainers needs a static BusyBox: install busybox-static")
+    root.file("/usr/bin/busybox", BUSYBOX.read_bytes(), 0o755)
+    for applet in sorted(set(subprocess.check_output([BUSYBOX, "--list"], text=True).split()) - {"busybox"}):
+        root.link(f"/usr/bin/{applet}", "busybox")
+    root.link("/bin", "usr/bin")
+    scripts = HERE / "image/testcontainers"
+    for name in ("bash", "kafka-storage", "zookeeper-server-start"):
+        root.file(f"/usr/bin/{name}", (scripts / name).read_bytes(), 0o755)
+    # Testcontainers edits these as the container's user.
+    root.folder(CONFLUENT_SCRIPTS, USER)
+    for name in ("run", "configure", "launch"):
+        root.file(f"{CONFLUENT_SCRIPTS}/{name}", (scripts / name).read_bytes(), 0o755, USER)
+    root.file(f"{CONFLUENT_SCRIPTS}/bash-config", b"set -e\n", owner=USER)
+    root.link(KAFKA_RUN, "../../confluent/docker/run")
 
 
 def ca_roots() -> bytes:
@@ -125,17 +179,21 @@ def stripped(binary: Path) -> bytes:
         return copy.read_bytes()
 
 
-def layer(binary: Path, when: int) -> bytes:
+def layer(binary: Path, when: int, testcontainers: bool) -> bytes:
     """Everything that the container has."""
     root = Root(when)
     root.file("/usr/bin/weir", stripped(binary), 0o755)
-    for library in libraries(binary):
+    shared = broker_libraries(binary)
+    for library in shared:
         root.file(str(library), library.read_bytes(), 0o755)
     root.file("/etc/ssl/certs/ca-certificates.crt", ca_roots())
     for zone in time_zones():
         root.file(str(zone), zone.read_bytes())
-    for package, text in dict(map(licence, [*libraries(binary), PUBLIC_ROOTS, TIME_ZONES / "Etc/UTC"])).items():
-        root.file(f"/usr/share/doc/{package}/copyright", text)
+    packaged = [*shared, PUBLIC_ROOTS, TIME_ZONES / "Etc/UTC"]
+    if testcontainers:
+        add_start_scripts(root)
+        packaged.append(BUSYBOX)
+    add_licences(root, packaged)
     root.file("/usr/share/doc/weir/LICENSE", (licences.PROJECT / "LICENSE").read_bytes())
     root.file("/usr/share/doc/weir/THIRD-PARTY", licences.document(licences.linked_crates()).encode())
     root.file("/etc/passwd", f"root:x:0:0::/:/\nweir:x:{USER}:{USER}::{DATA}:/\n".encode())
@@ -154,9 +212,11 @@ def layer(binary: Path, when: int) -> bytes:
     return root.close()
 
 
-def config(architecture: str, version: str, when: int, digest: str) -> dict[str, Any]:
+def config(architecture: str, version: str, when: int, digest: str, testcontainers: bool) -> dict[str, Any]:
     """What an engine is told of the image."""
     created = datetime.fromtimestamp(when, timezone.utc).isoformat()
+    # Testcontainers replaces only the command, with `sh -c …`, and writes files into the working directory.
+    variant = {"Entrypoint": [], "Cmd": [KAFKA_RUN], "WorkingDir": "/tmp"} if testcontainers else {}
     return {
         "architecture": architecture,
         "os": "linux",
@@ -165,7 +225,8 @@ def config(architecture: str, version: str, when: int, digest: str) -> dict[str,
             "User": str(USER),
             "WorkingDir": DATA,
             # Not in the command, which people replace: `docker run weir serve --set …`.
-            "Env": ["PATH=/usr/bin", f"WEIR_DEFAULTS={DEFAULTS}", f"WEIR_CONFIG={CONFIG}", "WEIR_KAFKA_ENV=true"],
+            "Env": ["PATH=/usr/bin", f"WEIR_DEFAULTS={DEFAULTS}", f"WEIR_CONFIG={CONFIG}", "WEIR_KAFKA_ENV=true",
+                    f"KRB5RCACHEDIR={REPLAY_CACHE}"],
             "Entrypoint": ["weir"],
             "Cmd": ["serve"],
             "ExposedPorts": {port: {} for port in PORTS},
@@ -185,18 +246,20 @@ def config(architecture: str, version: str, when: int, digest: str) -> dict[str,
                 "org.opencontainers.image.licenses": "Apache-2.0",
                 "org.opencontainers.image.version": version,
             },
+            **variant,
         },
         "rootfs": {"type": "layers", "diff_ids": [digest]},
         "history": [{"created": created, "created_by": "broker/package/image.py"}],
     }
 
 
-def write(archive: Path, binary: Path, name: str, tag: str, when: int) -> None:
+def write(archive: Path, binary: Path, name: str, tag: str, when: int, testcontainers: bool) -> None:
     """Writes the archive: the layer, what an engine is told of it, and which is which."""
-    content = layer(binary, when)
+    content = layer(binary, when, testcontainers)
     version = subprocess.run([binary, "--version"], check=True, stdout=subprocess.PIPE, text=True).stdout.split()[1]
     packed = gzip.compress(content, 6, mtime=0)
-    about = json.dumps(config(ARCHITECTURES[os.uname().machine], version, when, f"sha256:{digest(content)}")).encode()
+    architecture = ARCHITECTURES[os.uname().machine]
+    about = json.dumps(config(architecture, version, when, f"sha256:{digest(content)}", testcontainers)).encode()
     out = Root(when)
     out.file(f"{digest(content)}.tar.gz", packed)
     out.file(f"{digest(about)}.json", about)
@@ -225,19 +288,21 @@ def main() -> None:
     parser = argparse.ArgumentParser(description="Builds a container image from a weir binary.")
     parser.add_argument("binary", type=Path, help=f"the output of `{BUILD}`")
     parser.add_argument("archive", type=Path, help="where to write the image, a .tar for `docker load`")
-    parser.add_argument("--tag", default="weir:latest", help="the image's name and tag [default: %(default)s]")
+    parser.add_argument("--tag", help="the image's name and tag [default: weir:latest, or weir-testcontainers:latest]")
+    parser.add_argument("--testcontainers", action="store_true", help="build the variant for Testcontainers' Kafka modules")
     parser.add_argument("--files-only", action="store_true", help="write only the image's files, for the Dockerfile")
     args = parser.parse_args()
     if not args.binary.is_file():
         sys.exit(f"image: {args.binary} does not exist: build it with `{BUILD}`")
     when = int(os.environ.get("SOURCE_DATE_EPOCH") or last_commit())
     if args.files_only:
-        args.archive.write_bytes(layer(args.binary, when))
+        args.archive.write_bytes(layer(args.binary, when, args.testcontainers))
         return
-    name, _, version_tag = args.tag.rpartition(":")
+    tag = args.tag or ("weir-testcontainers" if args.testcontainers else "weir")
+    name, _, version_tag = tag.rpartition(":")
     if not name or "/" in version_tag:
-        name, version_tag = args.tag, "latest"
-    write(args.archive, args.binary, name, version_tag, when)
+        name, version_tag = tag, "latest"
+    write(args.archive, args.binary, name, version_tag, when, args.testcontainers)
     print(f"{args.archive}: {args.archive.stat().st_size / 1e6:.1f} MB, {name}:{version_tag}")
 
 

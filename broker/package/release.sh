@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Writes the files of a release for this machine's architecture: a tarball of the binary, the Debian package, the container image
+# Writes the files of a release for this machine's architecture: a tarball of the binary, the Debian package, the container images
 # and their checksums. Builds the binary unless one is given.
 set -euo pipefail
 if [ $# -lt 1 ] || [ $# -gt 2 ] || [[ $1 = -* ]]; then
@@ -26,4 +26,5 @@ cd "$out"
 tar -czf "$name.tar.gz" --owner=0 --group=0 --mode=go=rX -C "$staging" "$name"
 "$here/deb.py" "$binary" "$name.deb"
 "$here/image.py" "$binary" "$name.image.tar" --tag "weir:$version"
-sha256sum "$name".{tar.gz,deb,image.tar} >"$name.sha256"
+"$here/image.py" "$binary" "$name.testcontainers.tar" --testcontainers --tag "weir-testcontainers:$version"
+sha256sum "$name".{tar.gz,deb,image.tar,testcontainers.tar} >"$name.sha256"

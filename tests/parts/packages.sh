@@ -1,7 +1,9 @@
 # Builds packages from a binary, installs them, and produces and consumes through them.
 
 part_package() {
-    need dpkg-shlibdeps:dpkg-dev skopeo systemd-analyze:systemd
+    need dpkg-shlibdeps:dpkg-dev skopeo systemd-analyze:systemd krb5kdc:krb5-kdc kadmin.local:krb5-admin-server kinit:krb5-user
+    need_package busybox-static
+    need_node
     pip_install -r broker/package/tests/requirements.txt
     [ -x "$tools/prometheus/usr/bin/prometheus" ] || in_folder "$tools" unpack_prometheus
     PATH=$PATH:$tools/helm/bin:$tools/actionlint/bin
@@ -14,6 +16,9 @@ part_package() {
         tests.test_{image,clusters,chart,system_calls,monitoring,traces,release}
     WEIR_BIN=$optimized_weir check python3 -m tests.throwaway "$tools/bin/python" -m unittest tests.setups.test_setups
     WEIR_BIN=$optimized_weir check python3 -m tests.throwaway python3 -m unittest tests.debian
+    check tests/testcontainers/prepare.sh
+    WEIR_BIN=$optimized_weir check python3 -m tests.throwaway "$tools/bin/python" -m unittest \
+        tests.test_kerberos tests.testcontainers.test_modules
 }
 
 # Compression takes most of the time, and much of a debug binary is symbols.
@@ -26,7 +31,8 @@ part_package_smoke() {
 # Does not depend on `setup`, because the release workflow has no Java or Go.
 test_installed() {
     need dpkg-shlibdeps:dpkg-dev update-ca-certificates:ca-certificates openssl mount unshare:util-linux
-    [ -e /usr/share/zoneinfo/Etc/UTC ] || apt_install tzdata
+    need_package tzdata
+    need_package libgssapi-krb5-2
     python3 -c 'import ensurepip' 2>/dev/null || apt_install python3-venv
     [ -x "$tools/s3/bin/pip" ] || python3 -m venv "$tools/s3"
     "$tools/s3/bin/python" -m pip install -q --disable-pip-version-check --no-compile --no-deps -r compat-tests/moto/requirements.txt
@@ -34,6 +40,9 @@ test_installed() {
     python3 broker/package/licences.py /dev/null
     WEIR_BIN=$1 in_folder broker/package python3 -m tests.throwaway "$tools/s3/bin/python" -m unittest tests.installed
 }
+
+# For a Debian package that no command identifies.
+need_package() { dpkg-query --status "$1" 2>/dev/null | grep '^Status: .* installed' >/dev/null || apt_install "$1"; }
 
 # For tools that Debian does not package: `need_conda COMMAND PACKAGE`.
 need_conda() {
@@ -81,6 +90,8 @@ part_ship_embedded() {
 # Builds what the release workflow builds.
 part_ship_packages() {
     need dpkg-shlibdeps:dpkg-dev
+    need_package busybox-static
+    need_package libgssapi-krb5-2
     broker/package/release.sh target/packages
     WEIR_BIN=$root/target/dist/weir check ./test --inside package
     WEIR_BIN=$root/target/dist/weir check ./test --inside testing

@@ -43,6 +43,8 @@ security:
   tlsSecretName: ""
   # Tools in the pods use SCRAM-SHA-512, so it must be among these.
   mechanisms: [SCRAM-SHA-512]
+  # An existing Secret with broker.keytab and optionally krb5.conf. It adds GSSAPI to the mechanisms of the client listeners.
+  kerberosSecretName: ""
 
 # Broker settings by their names in server.properties, such as `num.partitions: 6`.
 config: {}

@@ -49,7 +49,7 @@ class Container:
 
     def __init__(self, root: Path, config: dict[str, Any], data: Path, environment: dict[str, str] | None = None, *,
                  mounts: dict[str, Path] | None = None, network: int | None = None, names: str = "127.0.0.1 weir broker",
-                 volumes: dict[str, Path] | None = None, host_name: str | None = None):
+                 volumes: dict[str, Path] | None = None, host_name: str | None = None, read_only: bool = True):
         self.root, self.config, self.log, self.network = root, config, data.with_suffix(".log"), network
         self.environment = dict(each.split("=", 1) for each in config["Env"]) | (environment or {})
         (volume,) = config["Volumes"]
@@ -63,6 +63,7 @@ class Container:
             "volumes": {inside: str(folder) for inside, folder in (volumes or {}).items()}, "host_name": host_name,
             "root": str(root), "user": int(config["User"]), "folder": config["WorkingDir"], "volume": volume,
             "data": str(data), "environment": self.environment, "command": config["Entrypoint"] + config["Cmd"],
+            "read_only": read_only,
         }
         self.process: subprocess.Popen[bytes]
 
@@ -132,7 +133,7 @@ def loopback_up() -> None:
 
 
 def become(spec: dict[str, Any]) -> None:
-    """Makes the namespaces what the image expects, with files that only its volumes let it change, and starts its command."""
+    """Makes the namespaces what the image expects, and starts its command."""
     root, data = spec["root"], spec["data"]
     libc = ctypes.CDLL(None)
     loopback_up()
@@ -141,13 +142,14 @@ def become(spec: dict[str, Any]) -> None:
     for mount in (
         ["--make-rprivate", "/"],
         ["--bind", root, root],
-        ["-o", "remount,bind,ro", root],
+        ["-o", "remount,bind," + ("ro" if spec["read_only"] else "rw"), root],
         ["--bind", spec["hosts"], root + "/etc/hosts"],
         ["--bind", data, root + spec["volume"]],
         *(["--bind", folder, root + inside] for inside, folder in spec["volumes"].items()),
         *(["--bind", "--mkdir", "-o", "ro", folder, root + inside] for inside, folder in spec["mounts"].items()),
         ["-t", "proc", "proc", root + "/proc"],
         ["--bind", "/dev", root + "/dev"],
+        ["-t", "tmpfs", "shm", root + "/dev/shm"],
     ):
         subprocess.run(["mount", *mount], check=True)
     os.chroot(root)

@@ -38,6 +38,8 @@ def of_kind(resources: list[Any], kind: str) -> dict[str, Any]:
 class Containers(unittest.TestCase):
     """A network of its own, in which each container listens on its own address where its manifest says every address."""
 
+    has_own_network = True
+
     def setUp(self) -> None:
         self.ending = self.enterContext(ExitStack())
         self.folder = Path(self.ending.enter_context(tempfile.TemporaryDirectory(prefix="weir-three-")))
@@ -45,7 +47,8 @@ class Containers(unittest.TestCase):
         self.secrets = secrets.make(self.folder / "secrets", *hosts, "*.example.com", group=USER, days=20)
         # It holds the network, until its input ends.
         self.network = self.ending.enter_context(subprocess.Popen(
-            ["unshare", "--net", "sh", "-c", "echo && cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+            ["unshare", *(["--net"] if self.has_own_network else []), "sh", "-c", "echo && cat"],
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE))
         assert self.network.stdout
         self.network.stdout.readline()
 

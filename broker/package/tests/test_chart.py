@@ -96,7 +96,7 @@ class Rendered(Pods):
         # `helm upgrade --reuse-values` replaces the chart's defaults with those of the installed release.
         chart = shutil.copytree(manifests.CHART, self.folder / "chart")
         values = yaml.safe_load((chart / "values.yaml").read_text())
-        del values["serviceAccountName"], values["podLabels"]
+        del values["serviceAccountName"], values["podLabels"], values["security"]["kerberosSecretName"]
         (chart / "values.yaml").write_text(yaml.safe_dump(values))
         rendered = subprocess.check_output([manifests.HELM, "template", "weir", chart, "--namespace", NAMESPACE], text=True)
         self.assertEqual(rendered, helm({}).stdout)
@@ -120,6 +120,7 @@ class Rendered(Pods):
             ({"podLabels": {"statefulset.kubernetes.io/pod-name": "weir-0"}}, "cannot set statefulset"),
             ({"external": EXTERNAL}, "one HOST:PORT per broker"),
             ({"replicas": 4, "external": EXTERNAL, "security": {"enabled": False}}, "allowPlaintext"),
+            ({"security": {"enabled": False, "kerberosSecretName": "keys"}}, "needs security.enabled"),
             ({"monitoring": {"serviceMonitor": True}}, "credentialsSecretName")]
         for values, reason in wrong:
             done = helm(values)

@@ -8,6 +8,8 @@ import unittest
 from pathlib import Path
 from typing import Any
 
+import image
+
 from . import secrets
 from .brokers import PACKAGE
 from .container import Container
@@ -141,16 +143,23 @@ class Image(unittest.TestCase):
         shown = subprocess.run(["skopeo", "inspect", f"docker-archive:{self.archive}"], check=True, stdout=subprocess.PIPE)
         self.assertEqual(json.loads(shown.stdout)["Os"], "linux")
 
+    def test_has_no_shell(self) -> None:
+        self.assertEqual(os.listdir(self.root / "usr/bin"), ["weir"])
+
     def test_dockerfile_says_the_same(self) -> None:
-        text = (PACKAGE / "Dockerfile").read_text().replace("\\\n", " ")
-        lines = [line.split(None, 1) for line in text.partition("FROM scratch")[2].splitlines() if line]
-        said = dict(lines)
-        self.assertEqual(said["USER"], self.config["User"])
-        self.assertEqual(said["WORKDIR"], self.config["WorkingDir"])
-        self.assertEqual(json.loads(said["ENTRYPOINT"]), self.config["Entrypoint"])
-        self.assertEqual(json.loads(said["CMD"]), self.config["Cmd"])
-        self.assertEqual(said["STOPSIGNAL"], self.config["StopSignal"])
-        self.assertEqual(said["ENV"].split(), self.config["Env"])
-        self.assertEqual({f"{port}/tcp" for port in said["EXPOSE"].split()}, set(self.config["ExposedPorts"]))
-        self.assertEqual({said["VOLUME"]}, set(self.config["Volumes"]))
-        self.assertEqual(["CMD", *json.loads(said["HEALTHCHECK"].partition(" CMD ")[2])], self.config["Healthcheck"]["Test"])
+        _, _, plain, variant, default = (PACKAGE / "Dockerfile").read_text().replace("\\\n", " ").split("\nFROM ")
+        self.assertEqual(default, "weir\n")
+        self.assert_instructions_match(plain, self.config)
+        self.assert_instructions_match(plain + variant, image.config("", "", 0, "", testcontainers=True)["config"])
+
+    def assert_instructions_match(self, text: str, config: dict[str, Any]) -> None:
+        said = dict(line.split(None, 1) for line in text.splitlines() if line)
+        self.assertEqual(said["USER"], config["User"])
+        self.assertEqual(said["WORKDIR"], config["WorkingDir"])
+        self.assertEqual(json.loads(said["ENTRYPOINT"]), config["Entrypoint"])
+        self.assertEqual(json.loads(said["CMD"]), config["Cmd"])
+        self.assertEqual(said["STOPSIGNAL"], config["StopSignal"])
+        self.assertEqual(said["ENV"].split(), config["Env"])
+        self.assertEqual({f"{port}/tcp" for port in said["EXPOSE"].split()}, set(config["ExposedPorts"]))
+        self.assertEqual({said["VOLUME"]}, set(config["Volumes"]))
+        self.assertEqual(["CMD", *json.loads(said["HEALTHCHECK"].partition(" CMD ")[2])], config["Healthcheck"]["Test"])

@@ -24,14 +24,16 @@ class Release(unittest.TestCase):
         version = run(BINARY, "--version").split()[1]
         name = f"weir-{version}-linux-{os.uname().machine}"
         checked = run("env", "-C", out, "LC_ALL=C", "sha256sum", "--check", f"{name}.sha256")
-        self.assertEqual(checked.splitlines(), [f"{name}.{kind}: OK" for kind in ("tar.gz", "deb", "image.tar")])
+        images = {"image.tar": "weir", "testcontainers.tar": "weir-testcontainers"}
+        self.assertEqual(checked.splitlines(), [f"{name}.{kind}: OK" for kind in ("tar.gz", "deb", *images)])
 
         run("tar", "-xf", out / f"{name}.tar.gz", "-C", out)
         self.assertEqual(sorted(os.listdir(out / name)), ["LICENSE", "THIRD-PARTY", "weir"])
         self.assertEqual(run(out / name / "weir", "--version"), run(BINARY, "--version"))
         self.assertEqual(run("dpkg-deb", "--field", out / f"{name}.deb", "Version").partition("+")[0], version)
-        (manifest,) = json.loads(run("tar", "-xOf", out / f"{name}.image.tar", "manifest.json"))
-        self.assertEqual(manifest["RepoTags"], [f"weir:{version}"])
+        for kind, repository in images.items():
+            (manifest,) = json.loads(run("tar", "-xOf", out / f"{name}.{kind}", "manifest.json"))
+            self.assertEqual(manifest["RepoTags"], [f"{repository}:{version}"])
 
     def test_one_build_command(self) -> None:
         for path in (PACKAGE / "release.sh", PACKAGE / "Dockerfile", MANUAL):

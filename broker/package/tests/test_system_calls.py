@@ -9,7 +9,7 @@ import unittest
 from contextlib import ExitStack
 from pathlib import Path
 
-from . import secrets
+from . import kerberos, secrets
 from .brokers import BINARY, PACKAGE, SECONDS, free_ports, start, until
 
 UNIT = (PACKAGE / "debian/weir.service").read_text()
@@ -50,8 +50,11 @@ class SystemCalls(unittest.TestCase):
         folder = Path(ending.enter_context(tempfile.TemporaryDirectory(prefix="weir-calls-")))
         files = secrets.make(folder / "secrets", "localhost")
         (files / "tls.properties").write_text(f"security.protocol=SSL\nssl.truststore.location={files}/ca.pem\n")
-        plain, tls, peer = free_ports(2), free_ports(2), free_ports(2)
-        home = {"HOME": str(folder), "PATH": os.environ["PATH"]}
+        ports = free_ports(8)
+        plain, tls, sasl, peer = (ports[first::4] for first in range(4))
+        realm = folder / "kerberos"
+        gssapi = [f"--set={name}={value}" for name, value in kerberos.realm(ending, realm, "localhost").items()]
+        home = {"HOME": str(folder), "PATH": os.environ["PATH"], "KRB5_CONFIG": f"{realm}/krb5.conf", "KRB5RCACHEDIR": str(realm)}
         processes = []
         for node in range(2):
             processes.append(start(
@@ -59,7 +62,8 @@ class SystemCalls(unittest.TestCase):
                 "setpriv", "--pdeathsig", "KILL", BINARY, "serve", "--node-id", str(node),
                 "--cluster", f"0@localhost:{peer[0]},1@localhost:{peer[1]}", "--cluster-secret-file", files / "cluster.secret",
                 "--admin-listen", "127.0.0.1:0", "--set", f"log.dirs={folder}/{node}-a,{folder}/{node}-b",
-                "--set", f"listeners=PLAINTEXT://localhost:{plain[node]},SSL://localhost:{tls[node]}",
+                "--set", f"listeners=PLAINTEXT://localhost:{plain[node]},SSL://localhost:{tls[node]},"
+                         f"SASL_PLAINTEXT://localhost:{sasl[node]}", *gssapi,
                 "--set", f"ssl.keystore.location={files}/broker.pem", "--set", "log.segment.delete.delay.ms=0",
                 "--set", "offsets.topic.num.partitions=2", "--set", "group.initial.rebalance.delay.ms=0",
                 "--set", "num.partitions=4", "--set", "default.replication.factor=2", environment=home))
@@ -76,6 +80,7 @@ class SystemCalls(unittest.TestCase):
             weir("produce", "orders", "--partition", str(partition), text=("x" * 1000 + "\n") * 300)
         weir("consume", "orders", "-e", "--group", "readers", "--offset", "beginning")
         weir("consume", "orders", "-e", "--command-config", str(files / "tls.properties"), port=tls[0])
+        weir("consume", "orders", "-e", "--command-config", str(realm / "ana.properties"), port=sasl[0])
         weir("topic", "delete", "orders", "--yes")
         weir("kv", "put", "users", "ana", '{"age":31}')
         weir("kv", "get", "users", "ana")

@@ -40,11 +40,16 @@ class Unit:
         self.log = open(folder / "log", "w+")
         as_user = ["setpriv", f"--reuid={self.says['User']}", f"--regid={self.says['Group']}", "--init-groups",
                    "--no-new-privs", "--bounding-set=-all", "--inh-caps=-all"]
+        assert (self.says["ProtectSystem"], self.says["PrivateTmp"]) == ("strict", "yes")
+        sandbox = ["unshare", "--mount", "sh", "-ec", f"""
+            mount --bind {state} {state}; mount -t tmpfs tmp /tmp; mount -t tmpfs tmp /var/tmp; mount -o remount,bind,ro /
+            cd {self.says["WorkingDirectory"]}; exec "$@"
+            """, "sandbox"]
         # Where this machine's own limit is lower, no process can have more.
         files = min(int(self.says["LimitNOFILE"]), resource.getrlimit(resource.RLIMIT_NOFILE)[1])
         self.process = subprocess.Popen(
-            ["prlimit", f"--nofile={files}", *as_user, *shlex.split(self.says["ExecStart"])],
-            umask=int(self.says["UMask"], 8), cwd=self.says["WorkingDirectory"], stdin=subprocess.DEVNULL,
+            [*sandbox, "prlimit", f"--nofile={files}", *as_user, *shlex.split(self.says["ExecStart"])],
+            umask=int(self.says["UMask"], 8), stdin=subprocess.DEVNULL,
             stdout=self.log, stderr=self.log, env=self.environment | {"NOTIFY_SOCKET": str(folder / "notify")})
         self.await_word("READY=1")
         return self

@@ -61,6 +61,15 @@ EXTERNAL_ADDRESS_{{ $id }}: {{ quote $address }}
 {{- else }}
 {{- $_ := set $settings "ssl.keystore.location" "/run/secrets/weir/broker.pem" }}
 {{- end }}
+{{- if $security.kerberosSecretName }}
+{{- /* Without a principal, a listener accepts every host in the keytab, so all pods can share the setting. */}}
+{{- $module := "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab=\"/run/secrets/kerberos/broker.keytab\";" }}
+{{- range list "clients" (ternary "external" "" .Values.external.enabled) | compact }}
+{{- $_ := set $settings (printf "listener.name.%s.sasl.enabled.mechanisms" .) (append $security.mechanisms "GSSAPI" | join ",") }}
+{{- $_ := set $settings (printf "listener.name.%s.gssapi.sasl.jaas.config" .) $module }}
+{{- end }}
+KRB5_CONFIG: /run/secrets/kerberos/krb5.conf
+{{- end }}
 # The credentials of tools run inside a pod, including the preStop hook.
 WEIR_COMMAND_CONFIG: /run/secrets/weir/admin.properties
 {{- end }}
@@ -95,6 +104,9 @@ KAFKA_{{ $name | replace "_" "__" | replace "-" "___" | replace "." "_" | upper 
 {{- if has $name (list "app.kubernetes.io/name" "apps.kubernetes.io/pod-index" "statefulset.kubernetes.io/pod-name" "controller-revision-hash") }}
 {{- fail (printf "podLabels cannot set %s: selectors, node IDs or rollouts depend on it" $name) }}
 {{- end }}
+{{- end }}
+{{- if and $values.security.kerberosSecretName (not $values.security.enabled) }}
+{{- fail "security.kerberosSecretName needs security.enabled" }}
 {{- end }}
 {{- if $values.external.enabled }}
 {{- if ne (len $values.external.addresses) (int $values.replicas) }}

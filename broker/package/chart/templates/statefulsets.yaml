@@ -169,6 +169,9 @@ spec:
             - {name: data, mountPath: /var/lib/weir}
             - {name: tmp, mountPath: /tmp}
             - {name: secrets, mountPath: /run/secrets/weir, readOnly: true}
+            {{- if $values.security.kerberosSecretName }}
+            - {name: weir-kerberos, mountPath: /run/secrets/kerberos, readOnly: true}
+            {{- end }}
             {{- with $values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -197,6 +200,10 @@ spec:
           {{- else }}
           secret: {secretName: {{ include "weir.secretName" $ }}, defaultMode: 288}
           {{- end }}
+        {{- with $values.security.kerberosSecretName }}
+        - name: weir-kerberos
+          secret: {secretName: {{ quote . }}, defaultMode: 288}
+        {{- end }}
         {{- with $values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}

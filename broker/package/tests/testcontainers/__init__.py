@@ -1,0 +1,1 @@
+"""The image variant, started by the Kafka modules of Testcontainers."""
