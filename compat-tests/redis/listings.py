@@ -22,7 +22,7 @@ def _observe(addresses: Sequence[str], version: int, prefix: str, is_shared: boo
         return client.ask_all([command.replace("@", prefix).encode().split() for command in commands])
 
     def clients(listed: bytes) -> list:
-        lines = [dict(field.split("=", 1) for field in line.split()) for line in listed.decode().splitlines()]
+        lines = [dict(field.split("=", 1) for field in line.split()) for line in listed.decode().removeprefix("txt:").splitlines()]
         equal(len(lines), len({line["id"] for line in lines}), "distinct ids")
         return sorted([line[field] for field in FIELDS] for line in lines if line["name"].startswith(prefix))
 

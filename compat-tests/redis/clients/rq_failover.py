@@ -7,6 +7,8 @@ import time
 from contextlib import suppress
 
 import redis
+from redis.backoff import ConstantBackoff
+from redis.retry import Retry
 from rq import Queue, Worker
 
 
@@ -16,7 +18,8 @@ def record(number: int) -> None:
 
 
 if __name__ == "__main__":
-    connection = redis.Redis.from_url(os.environ["REDIS_URL"])
+    # Without retries, a busy worker exits when its connection closes, also on Redis.
+    connection = redis.Redis.from_url(os.environ["REDIS_URL"], retry=Retry(ConstantBackoff(0.5), 10))
     if sys.argv[1] == "work":
         Worker(["default"], connection=connection).work()
     else:
