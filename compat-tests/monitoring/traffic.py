@@ -110,5 +110,6 @@ def _check_ranges(server: Prometheus) -> None:
 
 def _shapes(server: Prometheus) -> Values:
     """Each name with its label names and quantiles, except the two labels that Weir lacks."""
-    series = server.query('{__name__=~"kafka_.*"}')
+    # Kafka creates a topic's series at its first event, and no request makes a fetch fail.
+    series = [it for it in server.query('{__name__=~"kafka_.*"}') if not re.search("failedfetch.*topic=", it)]
     return {re.sub(r",(version|networkProcessor)=\d+|(?<!__name__)(?<!quantile)=[^,]*", "", labels): 1 for labels in series}

@@ -147,11 +147,11 @@ impl ReplicaState {
             is_leader: true,
             replicas: listed.len(),
             in_sync,
-            // Replicas that a reassignment is adding are not expected to be in sync.
+            // Kafka discounts the replicas being added instead, but here those include lost ones that await a rebuild.
             is_under_replicated: in_sync
                 < listed
                     .iter()
-                    .filter(|it| !assignment.adding_replicas.contains(it))
+                    .filter(|it| !assignment.removing_replicas.contains(it))
                     .count(),
             is_under_min_isr: partition.lacks_replicas(),
             is_at_min_isr: partition.is_at_min_isr(assignment.replicas.len()),
