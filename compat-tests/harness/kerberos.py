@@ -158,7 +158,7 @@ def _commands(kdc: Kdc) -> str:
                KAFKA_OPTS=f"-Djava.security.auth.login.config={jaas}") as broker:
         admin, ana = (_tool(kdc, broker.port, _login(kdc, user)) for user in ["admin", "ana"])
         admin.run("topic", "create", "rows", *TABLE)
-        admin.run("kv", "put", "rows", "key", "42")
+        admin.run("kv", "put", "rows", "key", '{"n": 42}')
         _expect(ana.run("kv", "get", "rows", "key", status=1), "User:ana")
         admin.run("acl", "allow", "ana", "read", "topic:rows")
         _expect(ana.run("kv", "get", "rows", "key"), "42")
@@ -189,12 +189,13 @@ def _tokens(kdc: Kdc) -> str:
     with _Weir(kdc, service | {"sasl.enabled.mechanisms": "GSSAPI", "sasl.jaas.config": module}) as broker:
         def status(sent: bytes) -> int:
             with closing(HTTPConnection("127.0.0.1", broker.port, SECONDS)) as http:
-                http.request("GET", "/kv", headers={"Authorization": b"Negotiate " + base64.b64encode(sent)})
+                http.request("GET", "/cluster", headers={"Authorization": b"Negotiate " + base64.b64encode(sent)})
                 return http.getresponse().status
 
         damaged = [token[:length] for length in range(0, len(token), 97)] + [token[:-1] + bytes([token[-1] ^ 1])]
         assert set(map(status, damaged)) == {401}
-        assert [status(token), status(token)] == [200, 401]
+        twice = [status(token), status(token)]
+        assert twice == [200, 401], twice
         _refused(_tool(kdc, broker.port, login), "not for the listener's principal")
     return f"{len(damaged)} damaged tokens, a replay and a ticket for another service are refused"
 
