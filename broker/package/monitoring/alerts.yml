@@ -117,7 +117,8 @@ groups:
           summary: "Pending work on {{ $labels.instance }} does not advance"
           description: Run `weir cluster health` to see which work has stalled.
       - alert: WeirGroupFallsBehind
-        expr: sum by (job, group, topic) (deriv(weir_group_lag[15m])) > 1
+        # The inner max joins the series of a group's old and new coordinator.
+        expr: sum by (job, group, topic) (deriv((max by (job, group, topic, partition) (weir_group_lag))[15m:])) > 1
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -190,12 +191,19 @@ groups:
           summary: "{{ $labels.instance }} has no direct connection to node {{ $labels.node }}"
           description: If that node is running, check the network between the two nodes and both logs.
       - alert: WeirReplicaFallsBehind
-        expr: sum by (job, node) (deriv(weir_replication_lag_batches[10m])) > 1
+        expr: deriv((sum by (job, node) (weir_replication_lag_batches))[10m:]) > 1
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "The replication lag of node {{ $labels.node }} in {{ $labels.job }} keeps growing"
           description: Run `weir doctor` on that machine to measure its disk.
+      - alert: WeirGroupLagStale
+        expr: weir_group_stale_lags > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot measure {{ $value }} lags of its groups"
+          description: Partition leaders do not respond to it, so the lag may be higher than reported. Run `weir cluster health`.
       - alert: WeirElectionsGoOn
         expr: max by (job) (increase(weir_leader_elections_total[5m])) > 0
         for: 30m
