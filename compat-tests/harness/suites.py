@@ -10,9 +10,9 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
-from . import (adopt, backup, brokers, cluster, compaction, console, controllers, databases, disks, engines, exports, files, go,
-               grpc_clients, install, java, javascript, kerberos, keys, link, logins, mirror, monitoring, paths, process, recordings,
-               redis_clients, schemas, secured, sql, sql_differential, tables, views)
+from . import (adopt, backup, brokers, cluster, compaction, console, controllers, databases, disks, engines, exports, figures,
+               files, go, grpc_clients, install, java, javascript, kerberos, keys, link, logins, mirror, monitoring, paths,
+               process, recordings, redis_clients, schemas, secured, sql, sql_differential, tables, views)
 from .control import Control
 from .parallel import run_tasks
 from .suite import PREPARATION, RESTART, Run, Suite
@@ -155,6 +155,7 @@ SUITES = {suite.name: suite for suite in [
     *databases.SUITES,
     *views.SUITES,
     *cluster.SUITES,
+    *figures.SUITES,
     *controllers.SUITES,
     *backup.SUITES,
     *adopt.SUITES,

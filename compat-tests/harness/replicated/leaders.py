@@ -58,7 +58,7 @@ class Group:
 
     def lead(self, asked: Broker) -> Lead:
         """As this broker sees it."""
-        answer = _ask(asked, "FindCoordinator", 3, {"Key": self.name})
+        answer = ask(asked, "FindCoordinator", 3, {"Key": self.name})
         return Lead(NOBODY if answer["ErrorCode"] else answer["NodeId"], f"coordinator of {self.name}")
 
 
@@ -70,7 +70,7 @@ class Transaction:
 
     def lead(self, asked: Broker) -> Lead:
         """As this broker sees it."""
-        answer = _ask(asked, "FindCoordinator", 3, {"Key": self.name, "KeyType": 1})
+        answer = ask(asked, "FindCoordinator", 3, {"Key": self.name, "KeyType": 1})
         return Lead(NOBODY if answer["ErrorCode"] else answer["NodeId"], f"transaction coordinator of {self.name}")
 
 
@@ -85,7 +85,7 @@ class ShareState:
     def lead(self, asked: Broker) -> Lead:
         """As this broker sees it."""
         key = f"{self.group}:{base64.urlsafe_b64encode(self.topic.bytes).decode().rstrip('=')}:{self.number}"
-        answer = _ask(asked, "FindCoordinator", 6, {"CoordinatorKeys": [key], "KeyType": 2})["Coordinators"][0]
+        answer = ask(asked, "FindCoordinator", 6, {"CoordinatorKeys": [key], "KeyType": 2})["Coordinators"][0]
         return Lead(NOBODY if answer["ErrorCode"] else answer["NodeId"], f"share coordinator of {key}")
 
 
@@ -95,7 +95,7 @@ class Controller:
 
     def lead(self, asked: Broker) -> Lead:
         """As this broker sees it."""
-        answer = _ask(asked, "DescribeQuorum", 0, {"Topics": [{"TopicName": "__cluster_metadata", "Partitions": [{}]}]})
+        answer = ask(asked, "DescribeQuorum", 0, {"Topics": [{"TopicName": "__cluster_metadata", "Partitions": [{}]}]})
         found = (part["LeaderId"] for topic in answer["Topics"] for part in topic["Partitions"] if not part["ErrorCode"])
         return Lead(next(found, NOBODY), "leader of the metadata")
 
@@ -112,8 +112,8 @@ def schemas() -> schema.Schemas:
 def await_leader(cluster: Cluster, led: Led) -> int:
     """Waits until the brokers that run all name one of themselves as the leader."""
     running = {node: broker for node, broker in cluster.brokers.items() if broker.process}
-    leads = _await(f"{list(running)} agree on a leader", lambda: [led.lead(broker) for broker in running.values()],
-                   lambda found: len(set(found)) == 1 and found[0].node in running)
+    leads = await_value(f"{list(running)} agree on a leader", lambda: [led.lead(broker) for broker in running.values()],
+                        lambda found: len(set(found)) == 1 and found[0].node in running)
     return leads[0].node
 
 
@@ -125,7 +125,7 @@ def await_whole(cluster: Cluster) -> str:
                 for topic in _topics(broker) for part in topic["Partitions"]
                 if part["LeaderId"] == NOBODY or sorted(part["IsrNodes"]) != list(NODES)]
 
-    _await("all replicas are in sync", lambda: lacking()[:3], lambda found: not found)
+    await_value("all replicas are in sync", lambda: lacking()[:3], lambda found: not found)
     return f"every partition has {len(NODES)} replicas in sync"
 
 
@@ -145,13 +145,13 @@ def reassign(cluster: Cluster, target: Placement) -> None:
         parts = [answer, *(part for topic in answer["Responses"] for part in topic["Partitions"])]
         return [part for part in parts if part["ErrorCode"] not in (0, UNKNOWN_TOPIC_OR_PARTITION)][:1]
 
-    _await("the reassignment is accepted", errors, lambda found: not found)
+    await_value("the reassignment is accepted", errors, lambda found: not found)
 
 
 def await_placement(cluster: Cluster, target: Placement) -> None:
     """Waits until those of the topics that still exist have these replicas."""
-    _await("the replicas have moved",
-           lambda: {name: found for name, found in placement(cluster).items() if found != target.get(name, found)},
+    await_value("the replicas have moved",
+                lambda: {name: found for name, found in placement(cluster).items() if found != target.get(name, found)},
            lambda differing: not differing)
 
 
@@ -160,11 +160,11 @@ def _ask_any(cluster: Cluster, api: str, version: int, request: Message) -> Mess
     *others, last = [broker for broker in cluster.brokers.values() if broker.process]
     for broker in others:
         with suppress(Failure):
-            return _ask(broker, api, version, request)
-    return _ask(last, api, version, request)
+            return ask(broker, api, version, request)
+    return ask(last, api, version, request)
 
 
-def _await(what: str, look: Callable[[], T], is_good: Callable[[T], bool]) -> T:
+def await_value(what: str, look: Callable[[], T], is_good: Callable[[T], bool]) -> T:
     end = time.monotonic() + SECONDS
     while not is_good(found := look()):
         if time.monotonic() > end:
@@ -174,10 +174,10 @@ def _await(what: str, look: Callable[[], T], is_good: Callable[[T], bool]) -> T:
 
 
 def _topics(broker: Broker) -> list[Message]:
-    return _ask(broker, "Metadata", 12, {"Topics": None})["Topics"]
+    return ask(broker, "Metadata", 12, {"Topics": None})["Topics"]
 
 
-def _ask(broker: Broker, api: str, version: int, request: Message) -> Message:
+def ask(broker: Broker, api: str, version: int, request: Message) -> Message:
     host, port = broker.listens.rsplit(":", 1)
     try:
         with closing(Connection((host, int(port)), schemas(), [])) as connection:
