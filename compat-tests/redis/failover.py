@@ -142,6 +142,20 @@ def _count(address: str, commands: list[str], counts: list[int], stop: threading
     return closes
 
 
+def too_few_replicas() -> str:
+    """Below `min.insync.replicas` a write is not appended, so a client can resend it."""
+    with _cluster() as cluster:
+        cluster.weir("config", "set", "min.insync.replicas=3", "--topic", "redis")
+        partition = cluster.partition()
+        cluster.brokers[next(node for node in partition["replicas"] if node != partition["leader"])].kill()
+        eventually("two replicas in sync", lambda: len(cluster.partition()["isr"]) == 2)
+        with Connection(cluster.brokers[partition["leader"]].bootstrap) as client:
+            [reply] = _until_closed(client, "INCR n")
+            true(str(reply).startswith("LOADING "), f"the reply is {reply}")
+            equal([None], _until_closed(client, "GET n"), "the counter")
+    return "rejected without effect"
+
+
 def replies() -> str:
     """A failover causes no error reply and repeats no write. A table without a leader gives LOADING, and nothing is written."""
     forms = [["INCR plain"], ["INCR piped", "GET piped", "PING"] * 10, ["MULTI", "INCR multi", "EXEC"],

@@ -74,6 +74,7 @@ def _checks(redis: str, weir: str) -> Checks:
         lambda brokers: listings.compare(redis, _addresses(brokers)),
         lambda brokers: listings.libraries(redis, _addresses(brokers)), listings.with_failed_nodes))
     checks.add("redis.failover_replies", failover.replies)
+    checks.add("redis.failover_too_few_replicas", failover.too_few_replicas)
     for library in failover.PROGRAMS:
         checks.add(f"redis.failover_{library}", partial(failover.workers, library))
     checks.add("redis.benchmark", lambda: _benchmark(weir))

@@ -25,4 +25,5 @@ else:
         with suppress(OperationalError):
             record.delay(job)
             record(job)
-        time.sleep(0.05)
+        # A worker that requeues a message watches a key that every task changes, so it needs a quiet moment.
+        time.sleep(0.05 if job % 100 else 5)

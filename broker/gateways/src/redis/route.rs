@@ -28,7 +28,8 @@ use crate::service::Retry;
 const MAX_COMMANDS_PER_GROUP: usize = 1_000;
 
 pub(super) const NO_RESPONSE: &str = "no response from the partition leader";
-const NO_LEADER: &str = "the key's partition has no leader; a majority of its replicas must be running";
+const NO_LEADER: &str =
+    "the key's partition has no leader or too few replicas; a majority and min.insync.replicas must be running";
 
 /// Consecutive commands that the same node executes.
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::{End, Result, time};
+use model::{End, Error, Result, time};
 use storage::planted::Bug;
 
 use crate::topic::write::unique_violation;
@@ -41,6 +41,11 @@ impl CommandBatch {
             return Box::pin(self.commit_multi_partition()).await;
         }
         let table = self.table(self.partition.unwrap_or_default())?.clone();
+        // The batch would be appended with an unknown outcome, and again each time that the client resends it.
+        if table.is_replicated() && table.partition.lacks_replicas() {
+            let reason = format!("{} has too few in-sync replicas: retry", table.partition);
+            return Err(Error::Elsewhere(reason));
+        }
         if Bug::TurnRestsOnNothing.is_planted() {
             self.read_set.clear();
         }
