@@ -76,9 +76,9 @@ pub(super) fn packed_size(format: &LuaString) -> mlua::Result<f64> {
 }
 
 pub(super) fn pack(lua: &Lua, (format, values): (LuaString, Table), deadline: Deadline) -> mlua::Result<LuaString> {
-    deadline.check()?;
     let (mut out, mut index) = (Vec::new(), 0);
     for (field, is_big) in parse_format(&format.as_bytes())? {
+        deadline.check()?;
         index += usize::from(!matches!(field, Field::Padding));
         let (number, text) = (|| values.raw_get::<f64>(index), || values.raw_get::<LuaString>(index));
         let mut put = |bits: u64, size: usize| match is_big {
@@ -110,12 +110,12 @@ pub(super) fn unpack(
     (format, data, start): (LuaString, LuaString, Option<f64>),
     deadline: Deadline,
 ) -> mlua::Result<Table> {
-    deadline.check()?;
     let (values, data) = (lua.create_table()?, data.as_bytes());
     let Some(mut at) = (start.unwrap_or(1.0) as usize).checked_sub(1) else {
         return lua_error("offset must be 1 or greater");
     };
     for (field, is_big) in parse_format(&format.as_bytes())? {
+        deadline.check()?;
         let rest = data.get(at..).unwrap_or_default();
         let size = match field {
             Field::Chars(0) => f64::from_lua(values.raw_pop()?, lua)? as usize,

@@ -25,6 +25,8 @@ use crate::rows::{Done, Halt};
 
 /// Lua instructions between checks of the deadline and the memory budget.
 const INSTRUCTIONS_PER_HOOK: u32 = 100;
+/// One instruction that compares or converts a long string can take milliseconds.
+const INLINE_INSTRUCTIONS_PER_HOOK: u32 = 16;
 /// Source bytes passed to the compiler between deadline checks.
 const COMPILE_CHUNK_BYTES: usize = 1 << 10;
 /// An interpreter with more compiled scripts or memory is dropped after its run.
@@ -61,9 +63,10 @@ pub(super) struct Compiled {
 impl Interpreter {
     /// Runs `work` with this thread's interpreter.
     pub(super) fn with(limits: Limits, work: impl FnOnce(&mut Self) -> Done) -> Done {
-        let mut interpreter = match IDLE.take() {
+        let is_inline = limits.is_inline;
+        let mut interpreter = match IDLE.take().filter(|idle| idle.limits.borrow().is_inline == is_inline) {
             Some(idle) => idle,
-            None => Box::new(Self::new().map_err(|error| error_to_halt(&error))?),
+            None => Box::new(Self::new(is_inline).map_err(|error| error_to_halt(&error))?),
         };
         interpreter.limits.replace(limits);
         let result = work(&mut interpreter);
@@ -74,15 +77,19 @@ impl Interpreter {
         result
     }
 
-    fn new() -> mlua::Result<Self> {
+    fn new(is_inline: bool) -> mlua::Result<Self> {
         let lua = Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, LuaOptions::default())?;
         let limits = Rc::new(RefCell::new(Limits::new(Instant::now(), false)));
         let load = lua.globals().raw_get("load")?;
         let prelude = lua.load(include_str!("prelude.lua")).set_name("@weir");
-        let runner = prelude.call(host_table(&lua, &limits)?)?;
+        let runner = prelude.call((host_table(&lua, &limits)?, is_inline))?;
+        let instructions = match is_inline {
+            true => INLINE_INSTRUCTIONS_PER_HOOK,
+            false => INSTRUCTIONS_PER_HOOK,
+        };
         let hook_limits = limits.clone();
         lua.set_global_hook(
-            HookTriggers::new().every_nth_instruction(INSTRUCTIONS_PER_HOOK),
+            HookTriggers::new().every_nth_instruction(instructions),
             move |lua, _| hook_limits.borrow().check(lua).map(|()| VmState::Continue),
         )?;
         Ok(Interpreter {

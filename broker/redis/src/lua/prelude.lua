@@ -1,6 +1,6 @@
 -- Runs once per interpreter: removes access to the outside, and guards what could run without end.
 -- No function here may give a script a table that outlives its run.
-local host = ...
+local host, is_inline = ...
 local check, probe, before_slow_step = host.check, host.probe, host.before_slow_step
 -- All variables that change after this file has run. The function at its end resets them.
 local call, version, depth, high_bits, low_bits, has_private_strings
@@ -68,6 +68,20 @@ function string.rep(text, count)
   local bytes = #rep(text, 1) * count
   if not (bytes < host.most_memory) then error("not enough memory", 2) end
   return bytes > 0 and rep(text, count) or ""
+end
+-- These convert any number of arguments in one step, and each can be a long string of digits.
+-- A call that fails also moves to the pool, where no wrapper alters its error message.
+local function with_few_arguments(work)
+  return function(...)
+    if select("#", ...) > 16 then before_slow_step() end
+    local ok, result = raw_pcall(work, ...)
+    if not ok then caught(ok, result) before_slow_step() end
+    return result
+  end
+end
+if is_inline then
+  math.max, math.min = with_few_arguments(math.max), with_few_arguments(math.min)
+  string.char, string.format = with_few_arguments(string.char), with_few_arguments(string.format)
 end
 function string.find(text, pattern, from, plain)
   probe(text, pattern, plain and "plain" or "find", from)

@@ -127,6 +127,11 @@ fn an_inline_script_cannot_catch_its_limits_and_succeeds_in_the_pool() {
         "string.find(('a'):rep(500), 'a*b')",
         "string.gsub(('a'):rep(1e3), '', ('%0'):rep(100))",
         "table.insert({}, -2e3, 1)",
+        "math.max(('a'):rep(17):byte(1, -1))",
+        "math.min(('a'):rep(17):byte(1, -1))",
+        "string.char(('a'):rep(17):byte(1, -1))",
+        "string.format('%d', ('a'):rep(16):byte(1, -1))",
+        "assert(select(2, pcall(function() math.max({}) end)):find('^user_script:1: bad argument'))",
         "redis.pcall('keys', '*')",
     ] {
         for script in [
@@ -152,6 +157,12 @@ fn an_inline_script_cannot_catch_its_limits_and_succeeds_in_the_pool() {
     let deepest =
         "local function f(n) return n == 0 and 'b' or ('a'):gsub('a', function() return f(n - 1) end) end return f(16)";
     assert_eq!(try_run(&mut unhurried(true), deepest).unwrap(), "$1 b");
+}
+
+#[test]
+fn variadic_functions_with_few_arguments_run_inline() {
+    let script = "return ('%d%d%s'):format(math.max(1, '2'), math.min(3, 4), string.char(97, 98))";
+    assert_eq!(try_run(&mut unhurried(true), script).unwrap(), "$4 23ab");
 }
 
 #[test]
