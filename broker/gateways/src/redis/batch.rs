@@ -73,6 +73,10 @@ impl Runner {
             yield_now().await;
         }
         let (done, failure) = loop {
+            // A script may have got priority before it moved to the pool, where it could block the table for seconds.
+            if in_pool {
+                priority = None;
+            }
             if priority.is_none() && self.inner.priorities.is_any_held() {
                 Box::pin(self.inner.priorities.wait_for_holders(self.session.topic.name())).await;
             }
