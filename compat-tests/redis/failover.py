@@ -7,6 +7,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
@@ -102,6 +103,11 @@ def workers(library: str) -> str:
         allowed = 0 if library == "bullmq" else WORKERS * len(FAULTS)
         last = max(sent, key=int)
         eventually("the jobs are finished", lambda: last in (done := set(jobs(*finished))) and len(sent - done) <= allowed)
+        # Jobs that a worker has prefetched or is still requeuing are late, not lost.
+        missing = sent
+        while (left := sent - set(jobs(*finished))) and left != missing:
+            missing = left
+            time.sleep(10)
         done = [job for job in jobs(*finished) if job in sent]
         return f"{WORKERS} of {WORKERS} workers survived; {len(set(done))} of {len(sent)} jobs finished, {len(done) - len(set(done))} twice"
 
@@ -143,16 +149,39 @@ def _count(address: str, commands: list[str], counts: list[int], stop: threading
 
 
 def too_few_replicas() -> str:
-    """Below `min.insync.replicas` a write is not appended, so a client can resend it."""
-    with _cluster() as cluster:
+    """Below `min.insync.replicas` a write is not appended, so a client can resend it. Nothing is popped for a client that gives up."""
+    with _cluster() as cluster, ThreadPoolExecutor(3) as pool:
+        def ask(broker: Broker, *commands: str):
+            with Connection(broker.bootstrap) as client:
+                return _until_closed(client, *commands)[-1]
+
+        entry = cluster.entries[0]
+        cluster.weir("topic", "create", "wide", "--partitions=4", "--replication-factor=5", "--config=cleanup.policy=compact",
+                     "--config=kv.enable=true", "--config=kv.value=bytes")
+        ask(entry, "SELECT wide", "MSET a 1 b 1 c 1 d 1 e 1")
+        equal(1, ask(entry, "RPUSH jobs j"), "the length of the list")
+        cluster.weir("config", "set", "min.insync.replicas=5", "--topic", "wide")
         cluster.weir("config", "set", "min.insync.replicas=3", "--topic", "redis")
         partition = cluster.partition()
-        cluster.brokers[next(node for node in partition["replicas"] if node != partition["leader"])].kill()
+        leader = cluster.brokers[partition["leader"]]
+        follower = cluster.brokers[next(node for node in partition["replicas"] if node != partition["leader"])]
+        follower.kill()
         eventually("two replicas in sync", lambda: len(cluster.partition()["isr"]) == 2)
-        with Connection(cluster.brokers[partition["leader"]].bootstrap) as client:
-            [reply] = _until_closed(client, "INCR n")
+        eventually("four replicas in sync", lambda: all(
+            len(it["isr"]) == 4 for it in json.loads(cluster.weir("topic", "describe", "wide", "--output=json"))[0]["partitions"]))
+        writes = [(leader, "INCR n"), (entry, "INCR n"), (entry, "SELECT wide", "MSET a 2 b 2 c 2 d 2 e 2")]
+        for reply in pool.map(lambda write: ask(*write), writes):
             true(str(reply).startswith("LOADING "), f"the reply is {reply}")
-            equal([None], _until_closed(client, "GET n"), "the counter")
+        equal([None], ask(leader, "MULTI", "GET n", "EXEC"), "the counter")
+        equal(b"1", ask(entry, "SELECT wide", "GET a"), "a key of the transaction")
+        for broker in (leader, entry):
+            with Connection(broker.bootstrap) as client:
+                client.send(encode([b"BRPOP", b"jobs", b"0"]))
+        time.sleep(2)
+        follower.start()
+        cluster.await_replicas()
+        equal(1, ask(entry, "INCR n"), "the counter with all replicas")
+        equal(1, ask(entry, "LLEN jobs"), "the length of the list after its clients have left")
     return "rejected without effect"
 
 

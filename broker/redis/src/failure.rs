@@ -14,9 +14,21 @@ use model::Error;
 /// Part of the protocol between nodes: all releases end such an error with it.
 const UNKNOWN_OUTCOME: &str = "; the data may have been written, so check before retrying";
 
-/// Whether the same request may succeed later.
+/// Phrases in the reasons for [`Error::Unavailable`] that need an operator. Between nodes a reason is only text.
+const PERMANENT_REASONS: [&str; 5] = [
+    "Raise the limit",
+    "cannot decode row",
+    "unique index ",
+    " is corrupt",
+    "upgrade this node",
+];
+
+/// Whether the same request may succeed later, without an operator's help.
 pub fn is_temporary(error: &Error) -> bool {
-    matches!(error, Error::Unavailable(_) | Error::Elsewhere(_) | Error::Timeout)
+    match error {
+        Error::Unavailable(reason) => !PERMANENT_REASONS.iter().any(|phrase| reason.contains(*phrase)),
+        _ => matches!(error, Error::Elsewhere(_) | Error::Timeout),
+    }
 }
 
 /// The error for a command that had no effect and can be sent again.
@@ -64,6 +76,13 @@ mod tests {
             assert_eq!(out.bytes(), earlier);
             assert_eq!(out.cut_at_unknown_outcome(), None);
         }
+    }
+
+    #[test]
+    fn permanent_failure_is_an_ordinary_error() {
+        let error = Error::Unavailable("cannot decode row 'k' of table t: no schema".into());
+        assert_eq!(told(&error), format!("ERR {error}"));
+        assert!(matches!(Halt::from(BatchPause::Refused(error)), Halt::Error(_)));
     }
 
     /// A client that found `LOADING` among the replies of `EXEC` would repeat the commands that succeeded.

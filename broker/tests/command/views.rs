@@ -340,6 +340,7 @@ fn a_stopped_view_says_why_and_can_be_resumed() {
         ("GET c", "view 'v' is stopped"),
         ("DBSIZE", "view 'v' is stopped"),
     ]);
+    assert!(redis.call("GET c").starts_with("-ERR "));
     assert_eq!(rows_at(&weir, "/kv/v?stale"), json!({"a": {}}));
     let health = weir.cli(&["cluster", "health", "--output", "json"]);
     assert!(

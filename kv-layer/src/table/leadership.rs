@@ -20,6 +20,8 @@ use crate::runtime::{Task, spawn_thread};
 use crate::store::Blocked;
 
 pub(crate) const NO_EPOCH: i64 = -1;
+/// Ends the error of [`Table::check_min_isr`].
+pub(crate) const TOO_FEW_REPLICAS: &str = "has too few in-sync replicas: retry";
 
 pub(crate) fn replica_removed_error(partition: &Partition) -> Error {
     Error::Elsewhere(format!("this node no longer has a replica of {partition}: retry"))
@@ -74,6 +76,14 @@ impl Table {
         match self.is_replicated() && !self.tracks_all_pending() {
             true => Err(Blocked::Retry),
             false => Ok(epoch),
+        }
+    }
+
+    /// Refuses a write that would be appended with an unknown outcome, and again each time that its client resends it.
+    pub(crate) fn check_min_isr(&self) -> Result<()> {
+        match self.is_replicated() && self.partition.lacks_replicas() {
+            true => Err(Error::Elsewhere(format!("{} {TOO_FEW_REPLICAS}", self.partition))),
+            false => Ok(()),
         }
     }
 

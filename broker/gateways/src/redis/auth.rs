@@ -9,7 +9,6 @@ use weir_network::authentication::{Caller, Credential, IncomingConnection};
 use weir_network::authorization::STALE_ACLS;
 
 use super::commands::{Command, Handler, SessionCommand};
-use super::failure::not_executed;
 use super::parse::Commands;
 use super::reply::Replies;
 use super::rows::Halt;
@@ -127,7 +126,7 @@ impl AccessControl {
             };
         };
         if self.authorizer.has_stale_acls_for(caller) {
-            return Err(Halt::Error(not_executed(STALE_ACLS).into()));
+            return Err(Halt::Error(format!("TRYAGAIN {STALE_ACLS}").into()));
         }
         let no_perm = |denied: Denied| Halt::Error(format!("NOPERM {denied}").into());
         let (command, topic) = (Command::of(args)?, runner.session.topic.name());

@@ -18,6 +18,7 @@ use super::parse::reply::parse_error;
 use super::reply::Replies;
 use super::rows::Halt;
 use super::runner::{BatchInput, Runner};
+use crate::service::Retry;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Retry interval for a client that cannot join a queue because the table has no leader or `weir.version` is below 2.
@@ -28,6 +29,8 @@ pub(super) struct BlockedCommand {
     pub(super) args: Vec<Bytes>,
     pub(super) deadline: Instant,
     pub(super) location: WaitLocation,
+    /// Set while no leader executes the command. The timeout does not apply then, because the keys may have elements.
+    retry: Option<Retry>,
 }
 
 /// Where a blocked client waits.
@@ -72,6 +75,7 @@ impl Runner {
             args: args.to_vec(),
             deadline: Instant::now() + timeout,
             location: WaitLocation::Unqueued,
+            retry: None,
         });
         let has_replied = match std::mem::replace(&mut blocked.location, WaitLocation::Unqueued) {
             WaitLocation::Unqueued => self.attempt_or_queue(command, &mut blocked, out).await,
@@ -81,7 +85,10 @@ impl Runner {
         if has_replied {
             return true;
         }
-        if matches!(blocked.location, WaitLocation::Unqueued) && Instant::now() >= blocked.deadline {
+        if matches!(blocked.location, WaitLocation::Unqueued)
+            && blocked.retry.is_none()
+            && Instant::now() >= blocked.deadline
+        {
             out.null_array();
             return true;
         }
@@ -108,7 +115,18 @@ impl Runner {
         out: &mut Replies,
     ) -> bool {
         let begin = out.len();
-        self.run_single_command(blocked.args.clone(), out).await;
+        if self.forwarder.is_some() && !self.session.is_forwarded {
+            // Returns to the connection between attempts: the next leader must not pop for a client that has left.
+            let attempt = Commands::single(blocked.args.clone());
+            let mut retry = blocked.retry.take().unwrap_or_else(Retry::start);
+            if self.try_in_cluster(&attempt, 0, &mut retry, out).await.is_none() {
+                blocked.retry = Some(retry);
+                return false;
+            }
+            self.await_commits(out).await;
+        } else {
+            self.run_single_command(blocked.args.clone(), out).await;
+        }
         if self.session.is_closing || !is_nothing(&out.bytes()[begin..]) {
             return true;
         }

@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::cell::LazyCell;
 use std::slice;
+use std::time::Duration;
 
 use bytes::Bytes;
 use model::{Error, Values};
@@ -17,7 +18,7 @@ use super::parse::Commands;
 use super::parse::reply::split_array;
 use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, told};
-use super::runner::{BatchInput, Runner, reply_if_error};
+use super::runner::{BatchInput, COMMAND_TIMEOUT, Runner, reply_if_error};
 use super::script_pool::needs_pool;
 use super::session::MultiQueue;
 use super::watched::{KeyState, WatchedKeys};
@@ -26,6 +27,10 @@ use crate::service::Retry;
 
 /// Maximum commands routed together.
 const MAX_COMMANDS_PER_GROUP: usize = 1_000;
+/// How long a node retries a forwarded command. It then hands the command back, because the sender or its client may give up.
+const FORWARDED_RETRY_TIME: Duration = Duration::from_millis(250);
+/// The last attempt also gets this long, so that the deadline does not turn a refusal into an unknown outcome.
+const MIN_FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) const NO_RESPONSE: &str = "no response from the partition leader";
 const NO_LEADER: &str =
@@ -47,46 +52,57 @@ impl Runner {
     pub(super) async fn run_in_cluster(&mut self, commands: &Commands, first: usize, out: &mut Replies) -> usize {
         let mut retry = Retry::start();
         loop {
-            let group = match self.next_command_group(commands, first) {
-                Ok(group) => group,
-                Err(error) => {
-                    out.error(&told(&error));
-                    return 1;
-                }
-            };
-            match group.route {
-                Route::Here if group.is_cross_partition => {
-                    let args = commands.get(first);
-                    let keys = Command::of(args).map_or(Vec::new(), |command| self.routing_keys(command, args));
-                    if Box::pin(self.run_distributed(&BatchInput::Commands(commands, first), keys, out)).await {
-                        return 1;
-                    }
-                }
-                Route::Here => match self
-                    .run_locally(&BatchInput::Commands(commands, first), group, out)
-                    .await
-                {
-                    // Commits first: only a partition's leader sees uncommitted writes, and the retry may also read
-                    // from other leaders.
-                    0 => self.await_commits(out).await,
-                    done => return done,
-                },
-                _ if self.session.is_forwarded => {
-                    self.reject_misrouted(out);
-                    return 1;
-                }
-                Route::Node(node) => {
-                    let args: Vec<_> = (first..first + group.count).map(|index| commands.get(index)).collect();
-                    if let Some(done) = self.forward(node, &args, &retry, out).await {
-                        return done;
-                    }
-                }
-                Route::Nowhere => {}
-            }
-            if !self.back_off(&mut retry, out).await {
-                return 1;
+            if let Some(done) = self.try_in_cluster(commands, first, &mut retry, out).await {
+                return done;
             }
         }
+    }
+
+    /// One attempt of [`Self::run_in_cluster`]. Returns `None`, after a pause, if nothing was executed and time remains.
+    pub(super) async fn try_in_cluster(
+        &mut self,
+        commands: &Commands,
+        first: usize,
+        retry: &mut Retry,
+        out: &mut Replies,
+    ) -> Option<usize> {
+        let group = match self.next_command_group(commands, first) {
+            Ok(group) => group,
+            Err(error) => {
+                out.error(&told(&error));
+                return Some(1);
+            }
+        };
+        match group.route {
+            Route::Here if group.is_cross_partition => {
+                let args = commands.get(first);
+                let keys = Command::of(args).map_or(Vec::new(), |command| self.routing_keys(command, args));
+                if Box::pin(self.run_distributed(&BatchInput::Commands(commands, first), keys, out)).await {
+                    return Some(1);
+                }
+            }
+            Route::Here => match self
+                .run_locally(&BatchInput::Commands(commands, first), group, out)
+                .await
+            {
+                // Commits first: only a partition's leader sees uncommitted writes, and the retry may also read
+                // from other leaders.
+                0 => self.await_commits(out).await,
+                done => return Some(done),
+            },
+            _ if self.session.is_forwarded => {
+                self.reject_misrouted(out);
+                return Some(1);
+            }
+            Route::Node(node) => {
+                let args: Vec<_> = (first..first + group.count).map(|index| commands.get(index)).collect();
+                if let Some(done) = self.forward(node, &args, retry, out).await {
+                    return Some(done);
+                }
+            }
+            Route::Nowhere => {}
+        }
+        (!self.back_off(retry, out).await).then_some(1)
     }
 
     /// Runs a transaction locally or forwards it.
@@ -444,7 +460,7 @@ impl Runner {
         if self.session.is_closing {
             return ForwardOutcome::default();
         }
-        let time_limit = retry.time_left();
+        let time_limit = retry.time_left().max(MIN_FORWARD_TIMEOUT);
         let expanded: Vec<_> = commands.iter().map(|args| self.evalsha_to_eval(args)).collect();
         let commands: &[&[Bytes]] = &expanded.iter().map(|args| &**args).collect::<Vec<_>>();
         let session = (&*self.session.client.database, out.is_3);
@@ -478,6 +494,12 @@ impl Runner {
 
     /// Sleeps before the next attempt. Returns false if the deadline has passed or the session is closing.
     async fn back_off(&mut self, retry: &mut Retry, out: &mut Replies) -> bool {
+        if self.session.is_forwarded
+            && !self.session.is_closing
+            && retry.time_left() + FORWARDED_RETRY_TIME < COMMAND_TIMEOUT
+        {
+            self.reject_misrouted(out);
+        }
         let again = !self.session.is_closing && retry.back_off(false).await;
         if !again && !self.session.is_closing {
             out.error(&not_executed(NO_LEADER));

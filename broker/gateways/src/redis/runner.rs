@@ -212,7 +212,8 @@ impl Runner {
             && matches!(command.does, Handler::Rows(_) | Handler::Whole(_))
             && let Err(error) = Box::pin(self.check_view(commands, first)).await
         {
-            self.reject_command(Halt::Error(told(&error).into()), out);
+            // Not `LOADING`: a view that is stopped or paused waits for an operator.
+            self.reject_command(Halt::Error(format!("ERR {error}").into()), out);
             return 1;
         }
         if let Some(timeout) = patience(command, args)

@@ -13,7 +13,7 @@ use super::CommandBatch;
 use crate::catalog::{LocalPartitions, Tables};
 use crate::rpc::{PartRequest, Transaction, WriteRequest};
 use crate::store::{Blob, Decided, OnlyIf, Outcome, Write};
-use crate::table::Table;
+use crate::table::{TOO_FEW_REPLICAS, Table};
 use crate::transaction::TxnPart;
 
 /// A command batch that was accepted, but may not be committed yet.
@@ -41,10 +41,8 @@ impl CommandBatch {
             return Box::pin(self.commit_multi_partition()).await;
         }
         let table = self.table(self.partition.unwrap_or_default())?.clone();
-        // The batch would be appended with an unknown outcome, and again each time that the client resends it.
-        if table.is_replicated() && table.partition.lacks_replicas() {
-            let reason = format!("{} has too few in-sync replicas: retry", table.partition);
-            return Err(Error::Elsewhere(reason));
+        if !self.writes.is_empty() {
+            table.check_min_isr()?;
         }
         if Bug::TurnRestsOnNothing.is_planted() {
             self.read_set.clear();
@@ -155,7 +153,12 @@ async fn commit_distributed(
         }));
         transaction.shares.push(request);
     }
-    let done = tables.cluster()?.commit(transaction).await?;
+    let done = tables.cluster()?.commit(transaction).await;
+    let done = done.map_err(|error| match error {
+        // A partition has refused to vote, so the transaction had no effect.
+        Error::Unavailable(reason) if reason.ends_with(TOO_FEW_REPLICAS) => Error::Elsewhere(reason),
+        other => other,
+    })?;
     Ok(done.into_iter().map(|done| done.outcomes).collect())
 }
 

@@ -75,6 +75,9 @@ impl Cluster {
         let result = part.validate(&unique)?;
         let rows = build_batch(part, &result.outcomes, txn_id).map_err(Blocked::Failed)?;
         if !result.is_refused && taken.is_empty() {
+            if rows.is_some() {
+                table.check_min_isr().map_err(Blocked::Failed)?;
+            }
             let lock = Lock::new();
             table.lock_rows(&part.writes, &unique, &lock);
             table.lock_txn_values(query, &lock);
