@@ -150,11 +150,12 @@ def _clients(kind: str, kdc: Kdc) -> str:
 
 
 def _commands(kdc: Kdc) -> str:
-    """A broker with only a JAAS file and no krb5.conf serves tables and backups, and follows changes of rules and keys."""
+    """A broker with a JAAS file and no krb5.conf serves tables and backups, and follows changes of rules and keys."""
     keytab, jaas = kdc.add(SERVICE), kdc.directory / "jaas.conf"
     jaas.write_text(f"KafkaServer {{ {login_module('/missing', SERVICE)} }};"
                     f"krb.KafkaServer {{ {login_module(keytab, SERVICE)} }};")
-    with _Weir(kdc, AUTHORIZER | {"super.users": "User:admin"}, KRB5_CONFIG=str(kdc.directory / "missing"),
+    settings = AUTHORIZER | {"super.users": "User:admin", "sasl.enabled.mechanisms": "GSSAPI"}
+    with _Weir(kdc, settings, KRB5_CONFIG=str(kdc.directory / "missing"),
                KAFKA_OPTS=f"-Djava.security.auth.login.config={jaas}") as broker:
         admin, ana = (_tool(kdc, broker.port, _login(kdc, user)) for user in ["admin", "ana"])
         admin.run("topic", "create", "rows", *TABLE)

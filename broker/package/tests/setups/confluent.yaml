@@ -171,6 +171,7 @@ kerberos-without-its-keytab:
       env:
         <<: *kraft
         KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: CONTROLLER:PLAINTEXT,PLAINTEXT:SASL_PLAINTEXT,PLAINTEXT_HOST:SASL_PLAINTEXT
+        KAFKA_SASL_ENABLED_MECHANISMS: GSSAPI
         KAFKA_SASL_KERBEROS_SERVICE_NAME: kafka
         KAFKA_OPTS: -Djava.security.auth.login.config=/etc/kafka/secrets/broker_jaas.conf
       files:
