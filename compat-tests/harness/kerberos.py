@@ -255,7 +255,8 @@ def _link(kdc: Kdc) -> str:
         copy("renewed")
         assert "expired" not in broker.log.read_text()
         kdc.stop()
-        wait_until("the link reports the outage", lambda: "cannot get a Kerberos ticket" in broker.log.read_text())
+        wait_until("the link reports the outage", lambda: "Cannot contact any KDC" in broker.log.read_text())
+        assert "ticket has expired" not in broker.log.read_text()
         kdc.start()
         copy("recovered")
         assert weir.values("orders") == ["first", "renewed", "recovered"]

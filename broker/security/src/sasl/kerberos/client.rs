@@ -82,7 +82,14 @@ impl Initiator {
         let turn = self.turn.clone().lock_owned().await;
         let begun = tokio::task::spawn_blocking(move || {
             let _turn = turn;
-            this.initiate(&target)
+            match (this.initiate(&target), &this.source) {
+                // While the cache has an old ticket, the library hides why it got no new one.
+                (Err(error), Source::Keytab { memory_cache, .. }) if error.is_ticket_expired() => {
+                    destroy_cache(memory_cache);
+                    this.initiate(&target)
+                }
+                (result, _) => result,
+            }
         });
         let begun = begun
             .await

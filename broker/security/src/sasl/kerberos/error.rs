@@ -30,6 +30,10 @@ impl GssError {
         }
     }
 
+    pub(super) fn is_ticket_expired(&self) -> bool {
+        self.minor_status == PROTOCOL_ERROR_BASE + TICKET_EXPIRED
+    }
+
     /// The cause, in words that an unauthenticated client may see.
     pub(super) fn cause(&self) -> Option<&'static str> {
         Some(match self.minor_status.wrapping_sub(PROTOCOL_ERROR_BASE) {
