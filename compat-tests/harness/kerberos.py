@@ -175,18 +175,23 @@ def _commands(kdc: Kdc) -> str:
 
 
 def _tokens(kdc: Kdc) -> str:
-    """A token is valid only whole and only once. The listener names no principal, so the service name selects the keys."""
+    """A token is valid only whole, signed and once. The listener names no principal, so the service name selects the keys."""
     keytab, login = kdc.add("queue/localhost"), _login(kdc, "ana")
     kdc.add(SERVICE)
     kdc.new_key(SERVICE, keytab)
     service = {"sasl.kerberos.service.name": "queue"}
     module = f'com.sun.security.auth.module.Krb5LoginModule required keyTab="{keytab}";'
-    with socket.create_server(("127.0.0.1", 0)) as mock, ThreadPoolExecutor() as pool:
-        mock.settimeout(SECONDS)
-        pool.submit(_tool(kdc, mock.getsockname()[1], login | service).run, "kv", "get", "rows", "key", status=1)
-        with mock.accept()[0] as connection, connection.makefile("rb") as request:
-            request.readline()
-            token = base64.b64decode(parse_headers(request)["Authorization"].removeprefix("Negotiate "))
+
+    def new_token() -> bytes:
+        with socket.create_server(("127.0.0.1", 0)) as mock, ThreadPoolExecutor() as pool:
+            mock.settimeout(SECONDS)
+            pool.submit(_tool(kdc, mock.getsockname()[1], login | service).run, "kv", "get", "rows", "key", status=1)
+            with mock.accept()[0] as connection, connection.makefile("rb") as request:
+                request.readline()
+                return base64.b64decode(parse_headers(request)["Authorization"].removeprefix("Negotiate "))
+
+    token, other = new_token(), new_token()
+    ticket_at = 4 + int.from_bytes(token[:4], "big")
     with _Weir(kdc, service | {"sasl.enabled.mechanisms": "GSSAPI", "sasl.jaas.config": module}) as broker:
         def status(sent: bytes) -> int:
             with closing(HTTPConnection("127.0.0.1", broker.port, SECONDS)) as http:
@@ -194,6 +199,8 @@ def _tokens(kdc: Kdc) -> str:
                 return http.getresponse().status
 
         damaged = [token[:length] for length in range(0, len(token), 97)] + [token[:-1] + bytes([token[-1] ^ 1])]
+        # A bare ticket, as in a SASL exchange, and one with the signature of another session.
+        damaged += [other[ticket_at:], token[:ticket_at] + other[ticket_at:]]
         assert set(map(status, damaged)) == {401}
         twice = [status(token), status(token)]
         assert twice == [200, 401], twice

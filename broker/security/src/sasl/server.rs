@@ -130,12 +130,12 @@ impl Server {
     /// Checks the Kerberos token of an HTTP request. Reads the keytab and writes the replay cache.
     #[doc(hidden)]
     pub fn check_ticket(&self, token: &[u8]) -> Result<Login, Refusal> {
-        Ok(self.accept_ticket(token)?.0.login)
+        self.acceptor()?.accept_http(token)
     }
 
-    fn accept_ticket(&self, token: &[u8]) -> Result<(KerberosServer, Vec<u8>), Refusal> {
+    fn acceptor(&self) -> Result<&Acceptor, Refusal> {
         let disabled = || Refusal::invalid_credentials(kerberos::MECHANISM, "GSSAPI is not enabled");
-        self.0.kerberos.as_ref().ok_or_else(disabled)?.accept(token)
+        self.0.kerberos.as_ref().ok_or_else(disabled)
     }
 
     /// Keeps the identity provider's keys up to date. Never returns.
@@ -197,7 +197,7 @@ impl Exchange {
             }
             State::Challenged(challenged) => return challenged.finish(&*shared.stored, message, now_ms),
             State::AwaitingTicket => {
-                let (accepted, reply) = self.server.accept_ticket(message)?;
+                let (accepted, reply) = self.server.acceptor()?.accept(message)?;
                 self.state = State::AcceptedTicket(accepted);
                 return match reply.is_empty() {
                     true => self.step(&[], now_ms),

@@ -10,7 +10,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use zeroize::Zeroizing;
 
 use super::jaas::{JAAS, Jaas};
-use super::kerberos::{self, Initiator, KerberosClient};
+use super::kerberos::{self, Initiator, KerberosClient, Transport};
 use super::mechanism::check_class;
 use super::scram::{ScramClient, new_nonce};
 use super::{Hash, Mechanism, SaslError, bearer, plain};
@@ -109,7 +109,7 @@ impl Client {
             }
             Secret::Password { user, password, .. } => (State::SentCredentials, plain::encode_message(user, password)),
             Secret::Kerberos(initiator) => {
-                let (kerberos, first) = initiator.begin(self.host.as_deref()).await?;
+                let (kerberos, first) = initiator.begin(self.host.as_deref(), Transport::Sasl).await?;
                 (State::Kerberos(kerberos), first)
             }
         };
@@ -122,7 +122,10 @@ impl Client {
         match &*self.secret {
             Secret::Bearer(tokens) => Ok(format!("Bearer {}", *tokens.get().await?)),
             Secret::Password { user, password, .. } => Ok(basic_auth_header(user, password)),
-            Secret::Kerberos(_) => Ok(format!("Negotiate {}", BASE64_STANDARD.encode(self.begin().await?.1))),
+            Secret::Kerberos(initiator) => {
+                let (_, token) = initiator.begin(self.host.as_deref(), Transport::Http).await?;
+                Ok(format!("Negotiate {}", BASE64_STANDARD.encode(token)))
+            }
         }
     }
 }

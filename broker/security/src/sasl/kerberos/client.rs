@@ -9,7 +9,7 @@ use tokio::sync::Mutex;
 
 use super::error::GssError;
 use super::gssapi::{Context, Credential, Name, Usage, destroy_cache};
-use super::{NO_SECURITY_LAYER, allows_no_security_layer, keytab_name, service_name};
+use super::{HTTP_PURPOSE, NO_SECURITY_LAYER, allows_no_security_layer, keytab_name, service_name};
 use crate::Properties;
 use crate::sasl::jaas::{JAAS, Jaas};
 use crate::sasl::{SaslError, random_bytes};
@@ -21,6 +21,13 @@ pub(in crate::sasl) struct Initiator {
     service: String,
     /// Held during a login, so that an unresponsive KDC blocks only one thread.
     turn: Arc<Mutex<()>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::sasl) enum Transport {
+    Sasl,
+    /// The first message is the only one.
+    Http,
 }
 
 enum Source {
@@ -76,17 +83,18 @@ impl Initiator {
     pub(in crate::sasl) async fn begin(
         self: &Arc<Self>,
         host: Option<&str>,
+        transport: Transport,
     ) -> Result<(KerberosClient, Vec<u8>), SaslError> {
         let host = host.ok_or(SaslError::Server("GSSAPI needs the broker's host name"))?;
         let (this, target) = (self.clone(), format!("{}@{host}", self.service));
         let turn = self.turn.clone().lock_owned().await;
         let begun = tokio::task::spawn_blocking(move || {
             let _turn = turn;
-            match (this.initiate(&target), &this.source) {
+            match (this.initiate(&target, transport), &this.source) {
                 // While the cache has an old ticket, the library hides why it got no new one.
                 (Err(error), Source::Keytab { memory_cache, .. }) if error.is_ticket_expired() => {
                     destroy_cache(memory_cache);
-                    this.initiate(&target)
+                    this.initiate(&target, transport)
                 }
                 (result, _) => result,
             }
@@ -105,7 +113,7 @@ impl Initiator {
         })
     }
 
-    fn initiate(&self, target: &str) -> Result<(KerberosClient, Vec<u8>), GssError> {
+    fn initiate(&self, target: &str, transport: Transport) -> Result<(KerberosClient, Vec<u8>), GssError> {
         let name = self.principal.as_deref().map(Name::principal).transpose()?;
         let (name, usage) = (name.as_ref(), Usage::Initiate);
         let credential = match &self.source {
@@ -119,7 +127,11 @@ impl Initiator {
             Source::TicketCache(None) => Credential::acquire(name, usage, &[])?,
         };
         let (mut context, server) = (Context::new(), Name::service(target)?);
-        let token = context.initiate(&credential, &server, None)?;
+        let mut token = context.initiate(&credential, &server, transport == Transport::Sasl, None)?;
+        if transport == Transport::Http {
+            let signed = context.sign(HTTP_PURPOSE)?;
+            token = [(signed.len() as u32).to_be_bytes().to_vec(), signed, token].concat();
+        }
         let stage = Stage::SentTicket(credential, server);
         Ok((KerberosClient { context, stage }, token))
     }
@@ -153,7 +165,10 @@ impl KerberosClient {
             problem: error.to_string(),
         };
         let (next, stage) = match &self.stage {
-            Stage::SentTicket(own, server) => (self.context.initiate(own, server, Some(reply)), Stage::VerifiedServer),
+            Stage::SentTicket(own, server) => (
+                self.context.initiate(own, server, true, Some(reply)),
+                Stage::VerifiedServer,
+            ),
             Stage::VerifiedServer => match allows_no_security_layer(&self.context.verify(reply).map_err(failed)?) {
                 true => (self.context.sign(&NO_SECURITY_LAYER), Stage::ChoseLayer),
                 false => return Err(SaslError::Server("the server requires a SASL security layer")),

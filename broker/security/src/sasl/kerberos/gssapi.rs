@@ -24,8 +24,9 @@ const COMPLETE: u32 = 0;
 const CONTINUE_NEEDED: u32 = 1;
 const MAJOR_STATUS: c_int = 1;
 const MINOR_STATUS: c_int = 2;
-/// Mutual authentication, sequence numbers and integrity. Credentials are never delegated.
-const CONTEXT_FLAGS: u32 = 2 | 8 | 32;
+const MUTUAL_FLAG: u32 = 2;
+/// Sequence numbers and integrity. Credentials are never delegated.
+const CONTEXT_FLAGS: u32 = 8 | 32;
 const INDEFINITE: u32 = u32::MAX;
 
 type Raw = *mut c_void;
@@ -166,15 +167,17 @@ impl Context {
         Context(Handle::new(delete))
     }
 
-    /// Without a `reply`, returns the first token. With one, verifies the server.
+    /// Without a `reply`, returns the first token. With one, verifies the server, which replies only if `is_mutual`.
     pub(super) fn initiate(
         &mut self,
         own: &Credential,
         server: &Name,
+        is_mutual: bool,
         reply: Option<&[u8]>,
     ) -> Result<Vec<u8>, GssError> {
         let (input, mut token) = (Input::new(reply.unwrap_or_default()), Output::new());
-        let (own, this, server, flags) = (own.0.0, &mut self.0.0, server.0.0, CONTEXT_FLAGS);
+        let (own, this, server) = (own.0.0, &mut self.0.0, server.0.0);
+        let flags = CONTEXT_FLAGS | if is_mutual { MUTUAL_FLAG } else { 0 };
         // SAFETY: the credential and the name are live, and the context is live or null.
         call(|gss, minor| {
             match unsafe {

@@ -3,6 +3,10 @@
 //! The client sends a ticket, the server answers it if the client asked for mutual authentication, and then both agree
 //! on a security layer in signed messages. As in Kafka, that layer is always none: TLS protects the connection.
 //!
+//! An HTTP request has a single token: a 32-bit big-endian length, a signed `HTTP_PURPOSE` of that length, and a ticket.
+//! The signature proves that the sender has the session key. Otherwise, a ticket observed on `SASL_PLAINTEXT` would be a
+//! valid HTTP login on every broker that shares the service key but not the replay cache.
+//!
 //! GSSAPI is not a [`Mechanism`](super::Mechanism), because that enum cannot grow without breaking its users.
 
 mod client;
@@ -20,7 +24,7 @@ use super::SaslError;
 use super::jaas::Jaas;
 use super::mechanism::ENABLED_MECHANISMS_PROPERTY;
 use crate::Properties;
-pub(super) use client::{Initiator, KerberosClient};
+pub(super) use client::{Initiator, KerberosClient, Transport};
 pub(super) use server::{Acceptor, KerberosServer};
 
 /// The name in settings and on the wire.
@@ -31,6 +35,8 @@ pub const LOGIN_MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule";
 const SERVICE_NAME: &str = "sasl.kerberos.service.name";
 /// A bit mask of security layers with only "none" set, and a maximum message size of 0.
 const NO_SECURITY_LAYER: [u8; 4] = [1, 0, 0, 0];
+/// Differs from every message that a SASL client signs.
+const HTTP_PURPOSE: &[u8] = b"Weir HTTP login";
 
 /// Whether a listener's settings enable GSSAPI.
 pub fn is_enabled(properties: &Properties) -> bool {

@@ -3,7 +3,9 @@
 use super::error::GssError;
 use super::gssapi::{Context, Credential, Name, Usage};
 use super::rules::{RULES, Rules};
-use super::{LOGIN_MODULE, MECHANISM, NO_SECURITY_LAYER, allows_no_security_layer, keytab_name, service_name};
+use super::{
+    HTTP_PURPOSE, LOGIN_MODULE, MECHANISM, NO_SECURITY_LAYER, allows_no_security_layer, keytab_name, service_name,
+};
 use crate::sasl::jaas::{JAAS, Jaas};
 use crate::sasl::{Login, Refusal, SaslError, Step};
 use crate::{Proof, Properties};
@@ -72,6 +74,19 @@ impl Acceptor {
         Ok((server, reply))
     }
 
+    /// Verifies the token of an HTTP request.
+    pub(in crate::sasl) fn accept_http(&self, token: &[u8]) -> Result<Login, Refusal> {
+        let unsigned = || invalid("the token is not signed for HTTP: SPNEGO and bare tickets are not supported");
+        let (length, rest) = token.split_first_chunk::<4>().ok_or_else(unsigned)?;
+        let length = u32::from_be_bytes(*length) as usize;
+        let (signed, ticket) = rest.split_at_checked(length).ok_or_else(unsigned)?;
+        let (mut server, _) = self.accept(ticket)?;
+        if server.context.verify(signed)? != HTTP_PURPOSE {
+            return Err(unsigned());
+        }
+        Ok(server.login)
+    }
+
     fn credential(&self) -> Result<Credential, SaslError> {
         let acquire = || {
             let keytab = keytab_name(&self.keytab)?;
@@ -92,7 +107,7 @@ impl Acceptor {
 /// An exchange whose ticket has been accepted.
 pub(in crate::sasl) struct KerberosServer {
     context: Context,
-    pub(in crate::sasl) login: Login,
+    login: Login,
     has_offered_layer: bool,
 }
 
