@@ -2,17 +2,26 @@
 
 use regex::{Captures, Regex};
 
-pub(crate) fn compile(pattern: &str) -> Result<Regex, String> {
-    Regex::new(&translate(pattern)).map_err(|error| error.to_string())
+/// What POSIX classes such as `\p{Alpha}` match.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Classes {
+    /// As in Java.
+    Ascii,
+    /// For TLS rules, where a change would rename existing users.
+    Unicode,
+}
+
+pub(crate) fn compile(pattern: &str, classes: Classes) -> Result<Regex, String> {
+    Regex::new(&translate(pattern, classes)).map_err(|error| error.to_string())
 }
 
 /// Compiles a pattern that must match the whole text.
-pub(crate) fn compile_anchored(pattern: &str) -> Result<Regex, String> {
-    Regex::new(&format!(r"\A(?:{})\z", translate(pattern))).map_err(|error| error.to_string())
+pub(crate) fn compile_anchored(pattern: &str, classes: Classes) -> Result<Regex, String> {
+    Regex::new(&format!(r"\A(?:{})\z", translate(pattern, classes))).map_err(|error| error.to_string())
 }
 
-/// In Java, `\d`, `\s`, `\w` and POSIX classes match only ASCII, `\<` is not a word boundary, and `\Q` quotes.
-fn translate(pattern: &str) -> String {
+/// In Java, `\d`, `\s` and `\w` match only ASCII, `\<` is not a word boundary, and `\Q` quotes.
+fn translate(pattern: &str, classes: Classes) -> String {
     let (mut out, mut chars) = (String::new(), pattern.chars());
     while let Some(c) = chars.next() {
         if c != '\\' {
@@ -20,7 +29,9 @@ fn translate(pattern: &str) -> String {
             continue;
         }
         let class = chars.as_str().strip_prefix("p{").and_then(|it| it.split_once('}'));
-        if let Some((name @ ("Lower" | "Upper" | "Alpha" | "Digit" | "Alnum" | "Punct"), rest)) = class {
+        if classes == Classes::Ascii
+            && let Some((name @ ("Lower" | "Upper" | "Alpha" | "Digit" | "Alnum" | "Punct"), rest)) = class
+        {
             out.extend(["[[:", &name.to_ascii_lowercase(), ":]]"]);
             chars = rest.chars();
             continue;

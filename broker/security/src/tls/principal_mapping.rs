@@ -7,7 +7,7 @@
 use regex::Regex;
 
 use super::TlsError;
-use crate::java_regex;
+use crate::java_regex::{self, Classes};
 
 pub(super) const RULES: &str = "ssl.principal.mapping.rules";
 
@@ -71,8 +71,8 @@ impl Rule {
             _ => return Err(form()),
         };
         let rule = Rule::Replace {
-            pattern: java_regex::compile(pattern)?,
-            anchored: java_regex::compile_anchored(pattern)?,
+            pattern: java_regex::compile(pattern, Classes::Unicode)?,
+            anchored: java_regex::compile_anchored(pattern, Classes::Unicode)?,
             replacement: replacement.to_owned(),
             case,
         };

@@ -5,8 +5,9 @@
 
 use regex::Regex;
 
+use crate::Properties;
+use crate::java_regex::{self, Classes};
 use crate::sasl::SaslError;
-use crate::{Properties, java_regex};
 
 pub(super) const RULES: &str = "sasl.kerberos.principal.to.local.rules";
 
@@ -73,12 +74,16 @@ impl Rule {
         let (format, mut rest) = rest.split_once(']').ok_or(FORM)?;
         let (mut filter, mut substitution) = (None, None);
         if let Some((pattern, after)) = rest.strip_prefix('(').and_then(|it| it.split_once(')')) {
-            (filter, rest) = (Some(java_regex::compile_anchored(pattern)?), after);
+            (filter, rest) = (Some(java_regex::compile_anchored(pattern, Classes::Ascii)?), after);
         }
         if let ["s", pattern, replacement, after] = rest.splitn(4, '/').collect::<Vec<_>>()[..] {
             let (limit, after) = after.strip_prefix('g').map_or((1, after), |after| (usize::MAX, after));
             (substitution, rest) = (
-                Some((java_regex::compile(pattern)?, replacement.to_owned(), limit)),
+                Some((
+                    java_regex::compile(pattern, Classes::Ascii)?,
+                    replacement.to_owned(),
+                    limit,
+                )),
                 after,
             );
         }

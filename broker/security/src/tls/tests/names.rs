@@ -27,6 +27,9 @@ fn first_fully_matching_rule_maps_the_subject() {
         (r"RULE:CN=(a)\/(b)/$2\/$1/", "CN=a/b", Some("b/a")),
         (r"RULE:CN=(a)/$1_x$12$4\$1/", "CN=a", Some("a_xa2$4$1")),
         ("RULE:CN=(?<who>.*)/${who}/", "CN=a", Some("a")),
+        // Unlike in Java, POSIX classes match beyond ASCII.
+        (r"RULE:CN=(\p{Alpha}+).*/$1/", "CN=Zoë", Some("Zoë")),
+        (r"RULE:CN=(\p{Upper}\p{Lower})/$1/", "CN=Éä", Some("Éä")),
         // Java also replaces the empty match at the end.
         ("RULE:.*/x/", "CN=a", Some("xx")),
     ] {
