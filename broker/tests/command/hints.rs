@@ -155,3 +155,16 @@ fn cli_fails_fast_if_listener_requires_sasl() {
         assert!(begin.elapsed() < Duration::from_secs(15), "{:?}", begin.elapsed());
     }
 }
+
+#[test]
+fn a_refused_broker_setting_is_not_called_unknown() {
+    let weir = Weir::start();
+    for setting in ["log.retention.ms=soon", "listener.name.internal.max.connections=many"] {
+        let said = weir.cli(&["config", "set", "--all-brokers", setting]);
+        assert!(
+            said.code == Some(1) && !said.err.contains("has no setting"),
+            "{}",
+            said.err
+        );
+    }
+}

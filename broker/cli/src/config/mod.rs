@@ -16,6 +16,7 @@ use client::{ClientError, Cluster, ErrorCode};
 use node::config::hint::of_value;
 use node::config::keeps_unit;
 pub(super) use set::{ChangeArgs, alter_after_confirmation, apply_changes};
+use weir_config::properties::{broker_properties, find_broker_name, topic_properties};
 
 /// Arguments of `weir config`.
 #[derive(Debug, Args)]
@@ -149,10 +150,11 @@ pub(super) async fn explain_config_error(
             (other, entries)
         }
     };
+    // A broker lists neither the cluster-wide defaults nor the listener overrides that are not set.
+    let is_broker = resource.kind == ResourceKind::Broker;
     let known: Vec<&str> = match like.is_empty() {
-        true => weir_config::properties::topic_properties()
-            .map(|property| property.name)
-            .collect(),
+        _ if is_broker => broker_properties().map(|property| property.name).collect(),
+        true => topic_properties().map(|property| property.name).collect(),
         false => like.iter().map(|entry| entry.name.as_str()).collect(),
     };
     let hint = shown.map(|shown| {
@@ -160,7 +162,10 @@ pub(super) async fn explain_config_error(
         format!("\n  list the settings and their values with `weir config list --all{option}`")
     });
     let hint = hint.unwrap_or_default();
-    let is_known = |name: &str| known.contains(&name.trim_start_matches(weir_view::PRECONDITION_PREFIX));
+    let is_known = |name: &str| match is_broker {
+        true => find_broker_name(name).is_some(),
+        false => known.contains(&name.trim_start_matches(weir_view::PRECONDITION_PREFIX)),
+    };
     ToolError::Failed(match given.iter().find(|(name, _)| !is_known(name)) {
         Some((name, _)) => {
             let near = suggest_setting(name, known.iter().copied());
