@@ -29,7 +29,7 @@ def anchors(page: Path) -> set[str]:
 def broken(page: Path) -> list[str]:
     """The links of a page that lead nowhere."""
     found = []
-    for link in LINK.findall(CODE.sub("", page.read_text())):
+    for link in LINK.findall(INLINE_CODE.sub("", CODE.sub("", page.read_text()))):
         if re.match(r"[a-z]+:", link):
             continue
         name, _, anchor = link.partition("#")
