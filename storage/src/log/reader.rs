@@ -411,12 +411,18 @@ impl LogReader {
             debug_assert!(to <= end, "a fetch ends at byte {to}, past its limit {end}");
             if checks != VerifyLevel::Nothing {
                 self.verify_gap(segment, position, from..header.base_offset)?;
-                self.verify_and_visit_headers(segment, position..to, |at, header| {
+                let count_fetched = |at: u64, header: &BatchHeader| {
                     if (position..to).contains(&at) {
                         count(header);
                     }
                     Ok(())
-                })?;
+                };
+                // A quarantined segment has no valid checksum to verify against.
+                if is_corrupt && segment.cleaned().is_some() {
+                    self.visit_headers(segment, position..to, count_fetched)?;
+                } else {
+                    self.verify_and_visit_headers(segment, position..to, count_fetched)?;
+                }
             }
             // A corrupt header can claim any offset.
             if let Some(next) = next
