@@ -237,6 +237,12 @@ impl Topic {
         let settling: Vec<_> = tables.map(|(_, table)| table.settle_all()).collect();
         try_join_all(settling).await.map(drop)
     }
+
+    /// Releases the tables kept for [`Topic::settle_all`]. No reply may depend on the uncommitted rows read so far.
+    #[doc(hidden)]
+    pub fn discard_dirty_reads(&self) {
+        self.dirty_reads.lock().clear();
+    }
 }
 
 impl CommandBatch {

@@ -107,6 +107,10 @@ impl Runner {
             let (mut batch, mut serving, (done, pause, mut effects)) =
                 self.execute(batch, serving, input, limit, in_pool, out).await;
             self.read_uncommitted |= read_uncommitted && done > 0;
+            if read_uncommitted && !self.read_uncommitted {
+                // No reply needs settling, and an idle session must not keep a removed table alive.
+                self.session.topic.discard_dirty_reads();
+            }
             if let Some(led) = led.filter(|_| done > 0 && batch.has_told()) {
                 self.leadership.get_or_insert_default().add(led);
             }
