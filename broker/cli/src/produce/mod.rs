@@ -264,7 +264,10 @@ type Partitioner = fn(&[u8], usize) -> usize;
 
 /// Returns the partitioner that the topic's `kv.partitioner` selects, or murmur2.
 async fn topic_partitioner(cluster: &Cluster, topic: &str) -> Partitioner {
-    // Producing must work without permission to read the settings.
+    // Producing must work without permission to read the settings, and must not cause an audited refusal.
+    if cluster.denies_topic_configs(topic).await.unwrap_or(false) {
+        return partition_of;
+    }
     let partitioner = topic_setting(cluster, topic, "kv.partitioner").await;
     match partitioner.unwrap_or_default().and_then(|name| name.parse().ok()) {
         Some(KeyPartitioner::Crc32) => |key, count| KeyPartitioner::Crc32.partition(key, count as i32) as usize,

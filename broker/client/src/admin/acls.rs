@@ -1,19 +1,40 @@
 //! DescribeAcls, CreateAcls and DeleteAcls. All go to the controller, so that each command sees the previous command's
-//! changes.
+//! changes. The client's own permissions come from Metadata.
 
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
-use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, MetadataRequest};
 use security::acl::{Names, Operation, Pattern, Permission, ResourceType, Rule};
 
 use crate::error::check_error_code;
-use crate::{ClientError, Cluster, Effect};
+use crate::{ClientError, Cluster, Effect, topic_name};
 
 /// The wildcard in an ACL filter.
 const ACL_FILTER_ANY: i8 = 1;
 const MAX_DELETES_PER_REQUEST: usize = 500;
 
 impl Cluster {
+    /// Whether the broker reports that this client may not read a topic's settings. Unlike a refused request, asking
+    /// is not audited.
+    #[doc(hidden)]
+    pub async fn denies_topic_configs(&self, name: &str) -> Result<bool, ClientError> {
+        const AUTHORIZED_OPERATIONS_VERSION: i16 = 8;
+        let connection = self.any().await?;
+        if connection.version::<MetadataRequest>()? < AUTHORIZED_OPERATIONS_VERSION {
+            return Ok(false);
+        }
+        let topic = MetadataRequestTopic::default().with_name(Some(topic_name(name)));
+        let request = MetadataRequest::default()
+            .with_topics(Some(vec![topic]))
+            .with_allow_auto_topic_creation(false)
+            .with_include_topic_authorized_operations(true);
+        let response = connection.call(&request).await?;
+        // The mask is not positive if the broker did not compute it.
+        let allowed = response.topics.first().map_or(0, |it| it.topic_authorized_operations);
+        Ok(allowed > 0 && allowed & (1 << Operation::DescribeConfigs.code()) == 0)
+    }
+
     /// Returns all ACLs, sorted. Skips ACLs with types that this release does not know.
     pub async fn rules(&self) -> Result<Vec<Rule>, ClientError> {
         let request = DescribeAclsRequest::default()
