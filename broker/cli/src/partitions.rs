@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::cluster_args::existing_topic;
 use super::error::{ToolError, explain, failed};
 use super::output::OutputArgs;
-use client::admin::{Disks, OffsetSpec, Topic, TopicPartition};
+use client::admin::{Disks, IfDeleted, OffsetSpec, Topic, TopicPartition};
 use client::{ClientError, Cluster, ErrorCode};
 
 /// Resolves `TOPIC` and `TOPIC:0,2` arguments to a sorted list of distinct partitions.
@@ -38,12 +38,14 @@ pub(super) async fn available_offsets(
     cluster: &Cluster,
     partitions: &[TopicPartition],
     spec: OffsetSpec,
+    if_deleted: IfDeleted,
     output: &OutputArgs,
 ) -> Result<BTreeMap<TopicPartition, i64>, ToolError> {
     let mut offsets = BTreeMap::new();
     let mut problems = BTreeSet::new();
     let mut troubles = None;
-    for (partition, offset) in cluster.offsets_at_hand(&offset_queries(partitions, spec)).await? {
+    let queries = offset_queries(partitions, spec);
+    for (partition, offset) in cluster.offsets_at_hand_with(&queries, if_deleted).await? {
         let problem = match offset {
             Ok(offset) => {
                 offsets.extend(offset.map(|offset| (partition, offset)));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use client::admin::{Disks, OffsetSpec, TieBreakerState, Topic, TopicPartition};
+use client::admin::{Disks, IfDeleted, OffsetSpec, TieBreakerState, Topic, TopicPartition};
 use client::cluster::Node;
 use client::{ClientError, Cluster};
 
@@ -32,7 +32,7 @@ pub struct Facts {
 
 /// Collects everything but the node status, which the Kafka protocol does not carry.
 pub async fn facts_of(cluster: &Cluster) -> Result<Facts, ClientError> {
-    let topics = cluster.topics().await?;
+    let mut topics = cluster.topics().await?;
     let info = cluster.describe().await?;
     let disks = cluster.disks().await?;
     // Request each partition's end offset, only to check that its leader responds.
@@ -41,7 +41,9 @@ pub async fn facts_of(cluster: &Cluster) -> Result<Facts, ClientError> {
         partitions.map(|partition| ((topic.name.clone(), partition.index), OffsetSpec::Latest))
     });
     let specs: Vec<(TopicPartition, OffsetSpec)> = specs.collect();
-    let ends = cluster.offsets_at_hand(&specs).await?;
+    let ends = cluster.offsets_at_hand_with(&specs, IfDeleted::Skip).await?;
+    // A topic can look faulty while it is being deleted.
+    cluster.retain_existing(&mut topics).await?;
     let unanswered: BTreeMap<_, _> = ends
         .into_iter()
         .filter_map(|(it, end)| Some((it, end.err()?)))

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use client::admin::OffsetSpec;
+use client::admin::{IfDeleted, OffsetSpec};
 use client::{ClientError, Cluster, Effect, ErrorCode};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use node::metadata::image::{self, Image, ResourceType};
@@ -86,7 +86,10 @@ async fn log_ends(cluster: &Cluster, topics: &[Topic]) -> BTreeMap<Uuid, Vec<i64
         .flat_map(partitions)
         .map(|it| (it, OffsetSpec::Latest))
         .collect();
-    let mut found = cluster.offsets_at_hand(&queries).await.unwrap_or_default();
+    let mut found = cluster
+        .offsets_at_hand_with(&queries, IfDeleted::Skip)
+        .await
+        .unwrap_or_default();
     let mut end = |partition| found.remove(&partition).and_then(|it| it.ok()?).unwrap_or(0);
     tiered()
         .map(|it| (it.id, partitions(it).into_iter().map(&mut end).collect()))

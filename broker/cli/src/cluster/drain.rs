@@ -11,7 +11,7 @@ use crate::cluster_args::{ClientArgs, setting_in, tables_among};
 use crate::error::{ToolError, failed};
 use crate::output::{Cell, Page, Report, Table, id_list, plural, short_list};
 use client::ClientError;
-use client::admin::{ConfigChange, Resource, TieBreakerChange, TieBreakerState, Topic, TopicPartition};
+use client::admin::{ConfigChange, IfDeleted, Resource, TieBreakerChange, TieBreakerState, Topic, TopicPartition};
 use client::cluster::{Cluster, Node};
 use node::metadata::features::WEIR_VERSION;
 use node::metadata::image::CORDONED;
@@ -293,7 +293,7 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
             let rest = left[count..].iter().take_while(|((topic, _), _)| topic == last);
             let (now, later) = left.split_at(count + rest.count());
             cluster
-                .reassign_with(now, Some(TieBreakerChange::Leave(args.node)))
+                .start_reassignment(now, Some(TieBreakerChange::Leave(args.node)), IfDeleted::Skip)
                 .await?;
             left = later;
         }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use client::admin::{Topic, TopicPartition};
+use client::admin::{IfDeleted, Topic, TopicPartition};
 use client::cluster::{Cluster, Node};
 use serde::Serialize;
 
@@ -39,6 +39,10 @@ pub(super) struct ReplicateArgs {
 impl ReplicateArgs {
     fn selects(&self, topic: &Topic) -> bool {
         self.topics.contains(&topic.name) || (self.topics.is_empty() && !topic.is_internal)
+    }
+
+    fn if_deleted(&self) -> IfDeleted {
+        IfDeleted::fail_if(!self.topics.is_empty())
     }
 }
 
@@ -96,7 +100,7 @@ pub(super) async fn run(args: &ReplicateArgs) -> Result<(), ToolError> {
         }
     }
     for chunk in targets.chunks(PARTITIONS_PER_REQUEST) {
-        cluster.reassign(chunk).await?;
+        cluster.start_reassignment(chunk, None, args.if_deleted()).await?;
     }
     if !targets.is_empty() {
         args.client

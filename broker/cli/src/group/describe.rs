@@ -15,7 +15,7 @@ use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report, Table};
 use crate::partitions::available_offsets;
 use client::Cluster;
-use client::admin::{OffsetSpec, TopicPartition};
+use client::admin::{IfDeleted, OffsetSpec, TopicPartition};
 use weir_health::{GroupOffset, GroupProgress, lag_of};
 
 #[derive(Debug, Args)]
@@ -107,7 +107,7 @@ async fn describe(cluster: &Arc<Cluster>, name: &str, output: &OutputArgs) -> Re
     let existing = cluster.partitions().await?;
     let wanted = partitions.iter().filter(|it| existing.contains(**it));
     let wanted: Vec<TopicPartition> = wanted.map(|it| (*it).clone()).collect();
-    let latest = available_offsets(cluster, &wanted, OffsetSpec::Latest, output).await?;
+    let latest = available_offsets(cluster, &wanted, OffsetSpec::Latest, IfDeleted::Skip, output).await?;
     let offsets = progress.offsets(&group.members, &latest);
     Ok(GroupDetails {
         name: name.to_owned(),

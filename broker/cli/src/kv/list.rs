@@ -1,6 +1,10 @@
 //! `weir kv list`.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
+use client::Cluster;
+use client::admin::Topic;
 use futures_util::{StreamExt, stream};
 use model::Index;
 use serde::Serialize;
@@ -57,13 +61,20 @@ impl Report for Vec<TableEntry> {
 }
 
 pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
-    let mut tables = find_tables(args).await?;
+    let cluster = args.client.connect().await?;
+    let mut topics = cluster.topics().await?;
+    let text = args.filter.as_deref().unwrap_or_default();
+    topics.retain(|topic| !topic.is_internal && topic.name.contains(text));
+    let mut tables = find_tables(&cluster, &topics).await?;
     if !args.no_count {
         let count = |table| count_rows(table, &args.client.cluster);
         stream::iter(&mut tables)
             .for_each_concurrent(MAX_CONCURRENT_COUNTS, count)
             .await;
     }
+    cluster.retain_existing(&mut topics).await?;
+    let existing: BTreeSet<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
+    tables.retain(|table| existing.contains(table.name.as_str()));
     let if_empty = &match &args.filter {
         Some(text) => format!("no table has {text:?} in its name"),
         None => "no tables; create one with `weir kv create TABLE`".to_owned(),
@@ -81,18 +92,17 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
 }
 
 /// Uses only metadata, so it also finds the tables that cannot be read.
-async fn find_tables(args: &ListArgs) -> Result<Vec<TableEntry>, ToolError> {
-    let cluster = args.client.connect().await?;
-    let mut topics = cluster.topics().await?;
-    let text = args.filter.as_deref().unwrap_or_default();
-    topics.retain(|topic| !topic.is_internal && topic.name.contains(text));
+async fn find_tables(cluster: &Cluster, topics: &[Topic]) -> Result<Vec<TableEntry>, ToolError> {
     let mut names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
     let enabled = cluster.setting_of_topics(&names, "kv.enable").await?;
-    if let Some(first) = names.iter().find(|name| !enabled.contains_key(**name)) {
+    let mut unread = topics.to_vec();
+    unread.retain(|topic| !enabled.contains_key(&topic.name));
+    cluster.retain_existing(&mut unread).await?;
+    if let Some(Topic { name: first, .. }) = unread.first() {
         warn(&format!(
             "cannot read kv.enable of {} (first: {first}), so tables may be missing from the list\n  \
              this needs a Weir cluster and the DescribeConfigs permission",
-            plural(names.len().saturating_sub(enabled.len()) as u64, "topic")
+            plural(unread.len() as u64, "topic")
         ));
     }
     let is_table = |name: &str| enabled.get(name).is_some_and(|value| value == "true");

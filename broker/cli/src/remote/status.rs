@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap_complete::ArgValueCompleter;
 use client::Cluster;
-use client::admin::OffsetSpec;
+use client::admin::{IfDeleted, OffsetSpec};
 use serde::Serialize;
 use weir_health::Finding;
 use weir_health::remote::{RemoteFault, RemoteReport, TieredTopic, Tiers, remote_findings};
@@ -124,7 +124,10 @@ async fn not_uploaded_offsets(cluster: &Cluster, report: &RemoteReport) -> BTree
     let partitions =
         (report.topics.iter()).flat_map(|(name, it)| it.reported.keys().map(|index| (name.clone(), *index)));
     let specs: Vec<_> = partitions.map(|it| (it, OffsetSpec::Latest)).collect();
-    let ends = cluster.offsets_at_hand(&specs).await.unwrap_or_default();
+    let ends = cluster
+        .offsets_at_hand_with(&specs, IfDeleted::Skip)
+        .await
+        .unwrap_or_default();
     let counts = ends.into_iter().filter_map(|(partition, end)| {
         let tiers = report.tiers(&partition.0, partition.1)?;
         let from = tiers.remote_end_offset.unwrap_or(0).max(tiers.log_start_offset);

@@ -281,6 +281,9 @@ async fn check_partition(
             ),
             Err(error) => problems.push(format!("cannot check the committed manifest: {}", error.reason())),
         }
+        if !problems.is_empty() && args.topic.is_none() && cluster.is_deleted(topic, group.topic_id).await {
+            return Ok(None);
+        }
     }
     if !problems.is_empty() && cluster.is_none() && is_deleted(bucket, group.topic_id).await? {
         return Ok(None);

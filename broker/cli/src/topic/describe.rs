@@ -17,7 +17,7 @@ use crate::partitions::{available_offsets, warn_missing_sizes};
 use crate::remote::report;
 use crate::view::{ViewInfo, views_of};
 use client::Cluster;
-use client::admin::{Disks, OffsetSpec, Resource, ResourceKind, TieBreakerState, TopicPartition};
+use client::admin::{Disks, IfDeleted, OffsetSpec, Resource, ResourceKind, TieBreakerState, TopicPartition};
 
 #[derive(Debug, Args)]
 pub(super) struct DescribeArgs {
@@ -179,10 +179,10 @@ async fn describe(
     }
     let with_leader = topic.partitions.iter().filter(|partition| partition.leader.is_some());
     let partitions: Vec<_> = with_leader.map(|it| (name.to_owned(), it.index)).collect();
-    let earliest = available_offsets(cluster, &partitions, OffsetSpec::Earliest, output).await?;
+    let earliest = available_offsets(cluster, &partitions, OffsetSpec::Earliest, IfDeleted::Fail, output).await?;
     // Skip the partitions that just failed, whose errors are already printed.
     let with_offsets: Vec<_> = earliest.keys().cloned().collect();
-    let latest = available_offsets(cluster, &with_offsets, OffsetSpec::Latest, output).await?;
+    let latest = available_offsets(cluster, &with_offsets, OffsetSpec::Latest, IfDeleted::Fail, output).await?;
     let partitions = topic.partitions.iter().map(|it| {
         let key = (name.to_owned(), it.index);
         let state = tie_breakers.get(&key);

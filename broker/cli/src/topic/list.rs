@@ -65,6 +65,7 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     let cluster = args.client.connect().await?;
     let mut topics = cluster.topics().await?;
     let disks = cluster.disks().await?;
+    cluster.retain_existing(&mut topics).await?;
     warn_missing_sizes(&disks, &args.client.output);
     let troubles = &disks.troubles;
     let is_wanted = |name: &str| args.filter.as_ref().is_none_or(|text| name.contains(text.as_str()));

@@ -10,6 +10,7 @@ use crate::dynamic_completion;
 use crate::error::{ToolError, bail};
 use crate::outcomes::Outcome;
 use client::Cluster;
+use client::admin::IfDeleted;
 
 #[derive(Debug, Args)]
 pub(super) struct AbortArgs {
@@ -66,7 +67,7 @@ async fn abort_hanging(
         args.yes,
         &format!("Abort the transaction at offset {offset} of {topic}-{index}?"),
     )?;
-    let mut found = hanging::find(cluster, &[(topic.to_owned(), index)]).await?;
+    let mut found = hanging::find(cluster, &[(topic.to_owned(), index)], IfDeleted::Fail).await?;
     found.retain(|it| it.start_offset == offset);
     let Some(open) = found.first() else {
         bail!(

@@ -12,7 +12,7 @@ use crate::error::{ToolError, bail, failed};
 use crate::output::{Cell, Page, Report, Table};
 use crate::partitions::partitions_of;
 use client::Cluster;
-use client::admin::{OpenTransaction, TopicPartition};
+use client::admin::{IfDeleted, OpenTransaction, TopicPartition};
 use node::metadata::topic_name::TRANSACTION_STATE_TOPIC;
 
 #[derive(Debug, Args)]
@@ -63,7 +63,8 @@ pub(super) async fn run(args: &HangingArgs) -> Result<(), ToolError> {
         None => cluster.topics().await?,
     };
     let partitions = topics.iter().flat_map(partitions_of);
-    let hanging = find(&cluster, &partitions.collect::<Vec<_>>()).await?;
+    let if_deleted = IfDeleted::fail_if(args.topic.is_some());
+    let hanging = find(&cluster, &partitions.collect::<Vec<_>>(), if_deleted).await?;
     args.client
         .output
         .show_list(&report(&hanging), "no hanging transactions")?;
@@ -77,8 +78,12 @@ pub(super) async fn run(args: &HangingArgs) -> Result<(), ToolError> {
 
 /// Returns the open transactions that no coordinator knows. Checks again afterwards, to exclude those that completed
 /// meanwhile.
-pub(super) async fn find(cluster: &Cluster, partitions: &[TopicPartition]) -> Result<Vec<OpenTransaction>, ToolError> {
-    let mut open = cluster.open_transactions(partitions).await?;
+pub(super) async fn find(
+    cluster: &Cluster,
+    partitions: &[TopicPartition],
+    if_deleted: IfDeleted,
+) -> Result<Vec<OpenTransaction>, ToolError> {
+    let mut open = cluster.open_transactions_with(partitions, if_deleted).await?;
     if open.is_empty() {
         return Ok(open);
     }
@@ -92,7 +97,9 @@ pub(super) async fn find(cluster: &Cluster, partitions: &[TopicPartition]) -> Re
         bail!("transaction coordinators moved during the check: retry");
     }
     let suspects: BTreeSet<_> = open.iter().map(|it| it.partition.clone()).collect();
-    let still = cluster.open_transactions(&Vec::from_iter(suspects)).await?;
+    let still = cluster
+        .open_transactions_with(&Vec::from_iter(suspects), if_deleted)
+        .await?;
     open.retain(|it| still.contains(it));
     Ok(open)
 }

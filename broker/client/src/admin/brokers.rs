@@ -11,6 +11,7 @@ use kafka_protocol::messages::{
     UnregisterBrokerRequest,
 };
 
+use super::deleted_topics::IfDeleted;
 use super::offsets::TopicPartition;
 use super::tie_breakers::{TIE_BREAKER_TAG, TieBreakerChange};
 use crate::cluster::{Cluster, Effect};
@@ -59,6 +60,17 @@ impl Cluster {
         targets: &[(TopicPartition, Vec<i32>)],
         change: Option<TieBreakerChange>,
     ) -> Result<(), ClientError> {
+        self.start_reassignment(targets, change, IfDeleted::Fail).await
+    }
+
+    /// Like [`Cluster::reassign_with`], but can skip deleted topics.
+    #[doc(hidden)]
+    pub async fn start_reassignment(
+        &self,
+        targets: &[(TopicPartition, Vec<i32>)],
+        change: Option<TieBreakerChange>,
+        if_deleted: IfDeleted,
+    ) -> Result<(), ClientError> {
         let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
         for ((topic, index), replicas) in targets {
             let replicas = replicas.iter().copied().map(BrokerId).collect();
@@ -85,7 +97,7 @@ impl Cluster {
                 "the partition reassignment",
             )?;
             for topic in &response.responses {
-                for partition in &topic.partitions {
+                for partition in topic.partitions.iter().filter(|it| !if_deleted.skips(it.error_code)) {
                     let subject = format_args!("{}-{}", &*topic.name, partition.partition_index);
                     check_error_code(partition.error_code, &partition.error_message, subject)?;
                 }

@@ -4,6 +4,7 @@ mod acls;
 mod brokers;
 mod cluster_info;
 mod configs;
+mod deleted_topics;
 mod groups;
 mod log_dirs;
 mod log_id;
@@ -24,6 +25,8 @@ mod users;
 pub use brokers::SURVIVOR_TAG;
 pub use cluster_info::{ApiRange, ClusterInfo, Feature};
 pub use configs::{ConfigChange, ConfigEntry, ConfigSource, Resource, ResourceKind};
+#[doc(hidden)]
+pub use deleted_topics::IfDeleted;
 pub use groups::{Committed, GroupDescription, GroupMember, ListedGroup};
 pub use log_dirs::{Disks, LogDir, NODE_TAG};
 pub use offsets::{OffsetSpec, TopicPartition};

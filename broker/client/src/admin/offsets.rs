@@ -6,6 +6,7 @@ use std::sync::Arc;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
 
+use super::deleted_topics::IfDeleted;
 use crate::cluster::{Cluster, Effect};
 use crate::error::{ClientError, check_code, missing_entry, no_leader};
 use crate::{Connection, topic_name};
@@ -49,7 +50,7 @@ impl Cluster {
         self.retry(Effect::None, async || {
             let mut remaining = queries.to_vec();
             remaining.retain(|(partition, _)| !found.contains_key(partition));
-            let (by_leader, leaderless) = self.group_by_leader(&remaining).await?;
+            let (by_leader, leaderless) = self.group_by_leader(&remaining, IfDeleted::Fail).await?;
             if let Some(partition) = leaderless.first() {
                 return Err(no_leader(partition));
             }
@@ -70,9 +71,19 @@ impl Cluster {
         &self,
         queries: &[(TopicPartition, OffsetSpec)],
     ) -> Result<BTreeMap<TopicPartition, Result<Option<i64>, ClientError>>, ClientError> {
-        let mut found = BTreeMap::new();
+        self.offsets_at_hand_with(queries, IfDeleted::Fail).await
+    }
+
+    /// Like [`Cluster::offsets_at_hand`], but can omit deleted topics.
+    #[doc(hidden)]
+    pub async fn offsets_at_hand_with(
+        &self,
+        queries: &[(TopicPartition, OffsetSpec)],
+        if_deleted: IfDeleted,
+    ) -> Result<BTreeMap<TopicPartition, Result<Option<i64>, ClientError>>, ClientError> {
+        let mut found: BTreeMap<TopicPartition, Result<Option<i64>, ClientError>> = BTreeMap::new();
         let (by_leader, leaderless) = self
-            .retry(Effect::None, async || self.group_by_leader(queries).await)
+            .retry(Effect::None, async || self.group_by_leader(queries, if_deleted).await)
             .await?;
         found.extend(leaderless.iter().map(|it| (it.clone(), Err(no_leader(it)))));
         for (leader, queries) in by_leader {
@@ -82,6 +93,7 @@ impl Cluster {
                 Err(error) => found.extend(queries.into_iter().map(|(it, _)| (it, Err(error.clone())))),
             }
         }
+        found.retain(|_, offset| !matches!(offset, Err(ClientError::Refused { code, .. }) if if_deleted.skips(code.0)));
         Ok(found)
     }
 
@@ -91,7 +103,7 @@ impl Cluster {
         partitions: Vec<TopicPartition>,
     ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
         let queries: Vec<_> = partitions.into_iter().map(|it| (it, OffsetSpec::Earliest)).collect();
-        let (by_leader, _) = self.group_by_leader(&queries).await?;
+        let (by_leader, _) = self.group_by_leader(&queries, IfDeleted::Fail).await?;
         let mut found = BTreeMap::new();
         for (leader, queries) in by_leader {
             for (partition, begin) in self.list_offsets(leader, &queries, false).await? {
@@ -103,16 +115,29 @@ impl Cluster {
 
     /// The leader of each partition of these topics.
     pub async fn leaders(&self, topics: &[&str]) -> Result<BTreeMap<TopicPartition, i32>, ClientError> {
+        Ok(self.leaders_with(topics, IfDeleted::Fail).await?.0)
+    }
+
+    /// Like [`Cluster::leaders`], but also returns the topics that it skipped.
+    pub(super) async fn leaders_with(
+        &self,
+        topics: &[&str],
+        if_deleted: IfDeleted,
+    ) -> Result<(BTreeMap<TopicPartition, i32>, BTreeSet<String>), ClientError> {
         let response = self.metadata(Some(topics), false).await?;
-        let mut leaders = BTreeMap::new();
+        let (mut leaders, mut skipped) = (BTreeMap::new(), BTreeSet::new());
         for topic in &response.topics {
             let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
+            if if_deleted.skips(topic.error_code) {
+                skipped.insert(name);
+                continue;
+            }
             check_code(topic.error_code, format_args!("topic {name}"))?;
             for partition in topic.partitions.iter().filter(|partition| partition.leader_id.0 >= 0) {
                 leaders.insert((name.clone(), partition.partition_index), partition.leader_id.0);
             }
         }
-        Ok(leaders)
+        Ok((leaders, skipped))
     }
 
     /// A connection to the partition's current leader.
@@ -125,13 +150,15 @@ impl Cluster {
     async fn group_by_leader(
         &self,
         queries: &[OffsetQuery],
+        if_deleted: IfDeleted,
     ) -> Result<(BTreeMap<i32, Vec<OffsetQuery>>, Vec<TopicPartition>), ClientError> {
         let topics: BTreeSet<&str> = queries.iter().map(|((topic, _), _)| topic.as_str()).collect();
-        let leaders = self.leaders(&Vec::from_iter(topics)).await?;
+        let (leaders, skipped) = self.leaders_with(&Vec::from_iter(topics), if_deleted).await?;
         let (mut by_leader, mut leaderless) = (BTreeMap::<i32, Vec<_>>::new(), Vec::new());
         for (partition, spec) in queries {
             match leaders.get(partition) {
                 Some(leader) => by_leader.entry(*leader).or_default().push((partition.clone(), *spec)),
+                None if skipped.contains(&partition.0) => {}
                 None => leaderless.push(partition.clone()),
             }
         }

@@ -9,6 +9,7 @@ use kafka_protocol::messages::{
     WriteTxnMarkersRequest,
 };
 
+use super::deleted_topics::IfDeleted;
 use super::offsets::TopicPartition;
 use crate::cluster::{Cluster, Effect};
 use crate::error::{ClientError, check_code, check_error_code, missing_entry, no_leader};
@@ -118,11 +119,23 @@ impl Cluster {
 
     /// Returns the open transactions of these partitions, sorted by partition and offset.
     pub async fn open_transactions(&self, partitions: &[TopicPartition]) -> Result<Vec<OpenTransaction>, ClientError> {
+        self.open_transactions_with(partitions, IfDeleted::Fail).await
+    }
+
+    /// Like [`Cluster::open_transactions`], but can omit deleted topics.
+    #[doc(hidden)]
+    pub async fn open_transactions_with(
+        &self,
+        partitions: &[TopicPartition],
+        if_deleted: IfDeleted,
+    ) -> Result<Vec<OpenTransaction>, ClientError> {
         let mut open = Vec::new();
         for chunk in partitions.chunks(MAX_PARTITIONS_PER_REQUEST) {
             open.extend(
-                self.retry(Effect::None, async || self.open_transactions_chunk(chunk).await)
-                    .await?,
+                self.retry(Effect::None, async || {
+                    self.open_transactions_chunk(chunk, if_deleted).await
+                })
+                .await?,
             );
         }
         open.sort_unstable_by(|a, b| (&a.partition, a.start_offset).cmp(&(&b.partition, b.start_offset)));
@@ -132,9 +145,10 @@ impl Cluster {
     async fn open_transactions_chunk(
         &self,
         partitions: &[TopicPartition],
+        if_deleted: IfDeleted,
     ) -> Result<Vec<OpenTransaction>, ClientError> {
         let mut open = Vec::new();
-        for (leader, topics) in self.group_by_leader_and_topic(partitions).await? {
+        for (leader, topics) in self.group_by_leader_and_topic(partitions, if_deleted).await? {
             let topics = topics.into_iter().map(|(topic, indexes)| {
                 TopicRequest::default()
                     .with_name(topic_name(topic))
@@ -142,7 +156,7 @@ impl Cluster {
             });
             let request = DescribeProducersRequest::default().with_topics(topics.collect());
             for topic in self.broker(leader).await?.call(&request).await?.topics {
-                for response in topic.partitions {
+                for response in topic.partitions.iter().filter(|it| !if_deleted.skips(it.error_code)) {
                     let partition = (topic.name.to_string(), response.partition_index);
                     check_error_code(
                         response.error_code,
@@ -194,12 +208,13 @@ impl Cluster {
     async fn group_by_leader_and_topic<'a>(
         &self,
         partitions: &'a [TopicPartition],
+        if_deleted: IfDeleted,
     ) -> Result<BTreeMap<i32, BTreeMap<&'a str, Vec<i32>>>, ClientError> {
         let mut topics: Vec<&str> = partitions.iter().map(|(topic, _)| topic.as_str()).collect();
         topics.dedup();
-        let leaders = self.leaders(&topics).await?;
+        let (leaders, skipped) = self.leaders_with(&topics, if_deleted).await?;
         let mut sorted: BTreeMap<i32, BTreeMap<&str, Vec<i32>>> = BTreeMap::new();
-        for partition in partitions {
+        for partition in partitions.iter().filter(|it| !skipped.contains(&it.0)) {
             let leader = leaders.get(partition).ok_or_else(|| no_leader(partition))?;
             let of_leader = sorted.entry(*leader).or_default();
             of_leader.entry(&partition.0).or_default().push(partition.1);

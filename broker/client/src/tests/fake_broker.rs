@@ -19,7 +19,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use crate::{str_bytes, topic_name};
+use crate::{ErrorCode, str_bytes, topic_name};
 use node::config::HostPort;
 use node::fault::{PartitionFault, TAG};
 
@@ -34,6 +34,8 @@ const SUPPORTED_VERSIONS: [(ApiKey, i16); 7] = [
     (ApiKey::FindCoordinator, 2),
 ];
 const UNSUPPORTED_VERSION: i16 = 35;
+/// Metadata reports this topic as unknown.
+pub(super) const DELETED_TOPIC: &str = "deleted";
 
 pub(super) struct FakeBroker {
     pub(super) address: HostPort,
@@ -68,7 +70,9 @@ impl FakeBroker {
                 tokio::spawn(async move {
                     // Ends with an error when the client disconnects.
                     let _ = serve(stream, |request| match request {
-                        RequestKind::Metadata(_) => ResponseKind::Metadata(metadata(topic, partitions, port)),
+                        RequestKind::Metadata(request) => {
+                            ResponseKind::Metadata(with_deleted_topic(request, metadata(topic, partitions, port)))
+                        }
                         RequestKind::DescribeLogDirs(_) => {
                             ResponseKind::DescribeLogDirs(log_dirs(topic, fault.as_ref()))
                         }
@@ -192,6 +196,18 @@ pub(super) fn metadata(topic: &str, partitions: i32, port: u16) -> MetadataRespo
         .with_brokers(vec![broker])
         .with_controller_id(id)
         .with_topics(vec![topic])
+}
+
+fn with_deleted_topic(request: &MetadataRequest, mut response: MetadataResponse) -> MetadataResponse {
+    let requested: Vec<_> = request.topics.iter().flatten().map(|it| it.name.clone()).collect();
+    let deleted = MetadataResponseTopic::default()
+        .with_name(Some(topic_name(DELETED_TOPIC)))
+        .with_error_code(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0);
+    if requested.contains(&deleted.name) {
+        response.topics.retain(|it| requested.contains(&it.name));
+        response.topics.push(deleted);
+    }
+    response
 }
 
 fn log_dirs(topic: &str, fault: Option<&(i32, PartitionFault)>) -> DescribeLogDirsResponse {

@@ -1,5 +1,6 @@
 //! Tests the client's error handling against a scripted fake broker.
 
+mod deleted_topics;
 mod fake_broker;
 mod hung;
 

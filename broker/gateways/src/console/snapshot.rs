@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use client::admin::{OffsetSpec, Topic, TopicPartition};
+use client::admin::{IfDeleted, OffsetSpec, Topic, TopicPartition};
 use client::{ClientError, Cluster};
 use weir_health::remote::{RemoteReport, remote_findings};
 use weir_health::{Facts, Finding, Status, cluster_findings, facts_of, table_findings};
@@ -45,14 +45,14 @@ pub(super) struct TopicSummary {
 /// Offsets by partition.
 pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
 
-/// Lists offsets, omitting partitions that are unavailable.
+/// Lists offsets, omitting partitions that are unavailable or deleted.
 pub(super) async fn offsets(
     client: &Cluster,
     partitions: impl IntoIterator<Item = TopicPartition>,
     spec: OffsetSpec,
 ) -> Result<Offsets, ClientError> {
     let params: Vec<_> = partitions.into_iter().map(|it| (it, spec)).collect();
-    let found = client.offsets_at_hand(&params).await?.into_iter();
+    let found = client.offsets_at_hand_with(&params, IfDeleted::Skip).await?.into_iter();
     Ok(found.filter_map(|(it, offset)| Some((it, offset.ok()??))).collect())
 }
 

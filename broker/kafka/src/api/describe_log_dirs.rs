@@ -157,10 +157,11 @@ fn partitions_by_dir(
     for partition in listed.filter(|it| is_requested(&it.topic, it.id.partition)) {
         let reader = partition.reader();
         let entry = || DescribeLogDirsPartition::default().with_partition_index(partition.id.partition);
+        let fault = partition.trouble().filter(|_| !node.is_deleted(partition.id.topic_id));
         let here = entry()
             .with_partition_size(saturating_i64(reader.size()))
             .with_offset_lag((reader.high_watermark().offset - reader.end_offset()).max(0))
-            .with_unknown_tagged_fields(fault_tagged_fields(partition.trouble().as_ref()));
+            .with_unknown_tagged_fields(fault_tagged_fields(fault.as_ref()));
         add(partition.dir(), &partition.topic, here);
         if let Some(moving) = moves
             .get(&partition.id)
@@ -176,7 +177,8 @@ fn partitions_by_dir(
     // Partitions that have never been opened report the cause instead of a size.
     for (topic, index, cause) in node.missing_partitions() {
         let group = image.topic(&topic).map(|it| GroupId::new(it.id, index));
-        if is_requested(&topic, index) && group.is_none_or(is_listed) {
+        // A deleted topic loses its partitions before it leaves the image.
+        if is_requested(&topic, index) && group.is_none_or(|it| is_listed(it) && !node.is_deleted(it.topic_id)) {
             let entry = DescribeLogDirsPartition::default()
                 .with_partition_index(index)
                 .with_unknown_tagged_fields(fault_tagged_fields(Some(&cause)));

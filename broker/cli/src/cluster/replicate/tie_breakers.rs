@@ -1,7 +1,7 @@
 //! `weir cluster replicate --tie-breakers`: adds the third copy to partitions with two replicas that lack it.
 
 use client::Cluster;
-use client::admin::{TieBreakerChange, TopicPartition};
+use client::admin::{IfDeleted, TieBreakerChange, TopicPartition};
 use serde::Serialize;
 
 use super::{PARTITIONS_PER_REQUEST, POLL_INTERVAL, ReplicateArgs};
@@ -50,11 +50,13 @@ pub(super) async fn run(args: &ReplicateArgs, cluster: &Cluster) -> Result<(), T
     let bytes = sizes.map(|sizes| targets.iter().filter_map(|(name, _)| sizes.get(name)).sum());
     if !args.dry_run && !targets.is_empty() {
         for chunk in targets.chunks(PARTITIONS_PER_REQUEST) {
-            cluster.reassign_with(chunk, Some(TieBreakerChange::Add)).await?;
+            cluster
+                .start_reassignment(chunk, Some(TieBreakerChange::Add), args.if_deleted())
+                .await?;
         }
         args.client
             .note("waiting for the tie-breakers to catch up; Ctrl-C does not cancel the copying");
-        await_tie_breakers(cluster, &targets).await?;
+        await_tie_breakers(cluster, &mut targets, args.if_deleted()).await?;
     }
     args.client.show(&TieBreakerReport {
         partitions: targets.len(),
@@ -63,12 +65,20 @@ pub(super) async fn run(args: &ReplicateArgs, cluster: &Cluster) -> Result<(), T
     })
 }
 
-async fn await_tie_breakers(cluster: &Cluster, targets: &[(TopicPartition, Vec<i32>)]) -> Result<(), ToolError> {
+async fn await_tie_breakers(
+    cluster: &Cluster,
+    targets: &mut Vec<(TopicPartition, Vec<i32>)>,
+    if_deleted: IfDeleted,
+) -> Result<(), ToolError> {
     /// How many polls may miss a tie-breaker, because a broker's metadata can lag behind the controller's.
     const MAX_STALE_POLLS: usize = 50;
     let mut stale_polls = 0;
     loop {
         let states = cluster.tie_breakers().await?;
+        if if_deleted == IfDeleted::Skip {
+            let existing = cluster.partitions().await?;
+            targets.retain(|(name, _)| existing.contains(name));
+        }
         let is_added = |name: &TopicPartition| states.get(name).is_some_and(|it| it.broker.is_some());
         match targets.iter().find(|(name, _)| !is_added(name)) {
             Some(((topic, index), _)) if stale_polls == MAX_STALE_POLLS => {

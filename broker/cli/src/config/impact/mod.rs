@@ -80,7 +80,9 @@ pub(super) async fn assess(
             false => vec![cluster.topic(&resource.name).await?],
         };
         for topic in topics.iter().filter(|topic| !(is_default && topic.is_internal)) {
-            if let Err(problem) = assess_topic(cluster, args, topic, &changes, is_default, &mut impact).await {
+            if let Err(problem) = assess_topic(cluster, args, topic, &changes, is_default, &mut impact).await
+                && !(is_default && cluster.is_deleted(&topic.name, topic.id).await)
+            {
                 impact
                     .warnings
                     .push(check_failed_warning(&format!("topic {}", topic.name), problem));

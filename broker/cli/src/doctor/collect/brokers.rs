@@ -67,8 +67,11 @@ async fn topic_facts(cluster: &Cluster, topics: &[admin::Topic], skipped: &mut V
     let min_isr = cluster.setting_of_topics(&names, "min.insync.replicas").await;
     let caching = cluster.setting_of_topics(&names, "write.caching").await;
     let (min_isr, caching) = (min_isr.unwrap_or_default(), caching.unwrap_or_default());
-    if min_isr.len() < names.len() {
-        let count = names.len() - min_isr.len();
+    let mut topics = topics.to_vec();
+    // If this fails, a deleted topic is at worst reported as not checked.
+    let _ = cluster.retain_existing(&mut topics).await;
+    let count = topics.iter().filter(|it| !min_isr.contains_key(&it.name)).count();
+    if count > 0 {
         skipped.push(format!(
             "the settings of {count} topics: the broker did not return them"
         ));
