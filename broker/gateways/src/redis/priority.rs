@@ -79,3 +79,49 @@ impl Drop for PriorityGuard {
         self.held.fetch_sub(1, Relaxed);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn holder_blocks_only_its_table() {
+        let locks = PriorityLocks::default();
+        let holder = locks.keep_or_acquire("a", None).await;
+        assert!(locks.is_any_held());
+        assert!(locks.wait_for_holders("b").now_or_never().is_some());
+        assert!(locks.wait_for_holders("a").now_or_never().is_none());
+        drop(holder);
+        assert!(!locks.is_any_held());
+        assert!(locks.wait_for_holders("a").now_or_never().is_some());
+    }
+
+    #[tokio::test]
+    async fn holder_yields_to_the_next_batch_after_its_attempts() {
+        let locks = PriorityLocks::default();
+        let mut holder = locks.keep_or_acquire("a", None).await;
+        let mut next = pin!(locks.keep_or_acquire("a", None));
+        assert!(next.as_mut().now_or_never().is_none());
+        for _ in 1..MAX_PRIORITY_ATTEMPTS {
+            holder = locks.keep_or_acquire("a", holder).now_or_never().flatten();
+            assert!(holder.is_some());
+        }
+        assert!(locks.keep_or_acquire("a", holder).now_or_never().is_none());
+        assert!(next.await.is_some());
+    }
+
+    #[tokio::test]
+    async fn batches_stop_waiting_for_a_stalled_holder() {
+        let locks = PriorityLocks::default();
+        let stalled = locks.keep_or_acquire("a", None).await;
+        let waits = async { tokio::join!(locks.keep_or_acquire("a", None), locks.wait_for_holders("a")) };
+        let (guard, ()) = timeout(MAX_WAIT * 30, waits).await.expect("both waits are bounded");
+        assert!(guard.is_none());
+        drop(stalled);
+        assert!(!locks.is_any_held());
+    }
+}

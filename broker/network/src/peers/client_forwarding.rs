@@ -150,9 +150,54 @@ impl TableChange {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write;
+    use std::net::TcpListener;
+
+    use rustix::net::sockopt;
     use tables::{TableSpec, Values};
+    use weir_config::{Assignment, BrokerConfig, Origin, Settings};
 
     use super::*;
+
+    /// A node that has only opened its peer port.
+    fn unjoined_node() -> Arc<Cluster> {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("cluster.secret"), "a secret of sufficient length").unwrap();
+        let settings = [
+            ("node.id", "1"),
+            ("controller.quorum.voters", "1@127.0.0.1:9093"),
+            ("weir.peer.listen", "127.0.0.1:9093"),
+        ];
+        let assignments = settings.into_iter().map(|(name, value)| Assignment {
+            name: name.into(),
+            value: value.into(),
+            origin: Origin::Set,
+        });
+        let broker = BrokerConfig::new(Settings::new(assignments).unwrap(), "test").unwrap();
+        let mut config = broker.cluster.unwrap();
+        config.peer_listen.port = 0;
+        Cluster::new(&config, 1, dir.path()).unwrap()
+    }
+
+    #[tokio::test]
+    async fn accepted_connection_detects_a_lost_peer_but_allows_a_slow_one() {
+        let cluster = unjoined_node();
+        let (sender, served) = std::sync::mpsc::channel::<TcpStream>();
+        let handler: PeerHandler = Box::new(move |stream, _| sender.send(stream).unwrap());
+        assert!(cluster.services.handler.set(handler).is_ok());
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut peer = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        peer.write_all(b"*").unwrap();
+        let (socket, _) = listener.accept().unwrap();
+        cluster.accept_forwarded(PeerSocket::new(socket)).unwrap();
+
+        let stream = served.try_recv().unwrap();
+        assert!(sockopt::socket_keepalive(&stream).unwrap());
+        assert_eq!(sockopt::tcp_keepidle(&stream).unwrap(), Duration::from_secs(5));
+        #[cfg(all(target_os = "linux", not(weir_portable)))]
+        assert_eq!(sockopt::tcp_user_timeout(&stream).unwrap(), 0);
+        cluster.end();
+    }
 
     #[test]
     fn table_change_round_trips() {

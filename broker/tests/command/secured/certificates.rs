@@ -98,6 +98,23 @@ fn tls_rejections_are_logged_with_reason() {
 }
 
 #[test]
+fn abandoned_handshake_is_counted_without_a_warning() {
+    let broker = SecuredBroker::start(&[]);
+    // The connection closes in the middle of a ClientHello.
+    broker
+        .plain("CERTS")
+        .write_all(b"\x16\x03\x01\x02\x00\x01\0\x01\xfc\x03\x03")
+        .unwrap();
+    let reason = "closed the connection during the TLS handshake";
+    broker.await_log(reason);
+    for line in broker.log().lines().filter(|line| line.contains(reason)) {
+        assert!(line.contains("INFO"), "{line}");
+    }
+    let metrics = broker.weir.metrics();
+    assert!(metrics.contains("\nweir_tls_handshakes_failed_total 1\n"), "{metrics}");
+}
+
+#[test]
 fn reloads_valid_certificate_and_rejects_invalid_one() {
     let broker = SecuredBroker::start(&[]);
     let mut before = broker.encrypted("BOTH", None);

@@ -1,5 +1,6 @@
 //! Group membership, and coordinator restarts, failures and shutdown.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
@@ -9,12 +10,14 @@ use kafka_protocol::messages::{
     ApiKey, DeleteGroupsRequest, DescribeGroupsRequest, FindCoordinatorRequest, HeartbeatRequest, JoinGroupRequest,
     LeaveGroupRequest, ListGroupsRequest, OffsetCommitRequest, SyncGroupRequest,
 };
+use node::TopicObserver;
 use storage::disk::simulated::{CrashOptions, Fault, Keep};
 use weir_coordinator::coordinator::test_support;
 use weir_metrics::{Collector, Limit, TextWriter};
 
 use super::harness::{GROUP, Harness, TOPIC, commit_request, group_id, join_request, text};
 use crate::api::test_node::TestNode;
+use crate::settings::Observers;
 
 const POWER_CUT: CrashOptions = CrashOptions {
     data: Keep::Nothing,
@@ -303,6 +306,25 @@ fn sync_failure_fails_requests_with_not_coordinator() {
     assert_eq!(harness.fetch_topics(GROUP, None).groups[0].error_code, not_coordinator);
     let code = harness.find_coordinator(GROUP).coordinators[0].error_code;
     assert_eq!(code, ResponseError::CoordinatorNotAvailable.code());
+}
+
+#[test]
+fn reassigned_replica_releases_its_coordinator() {
+    let harness = Harness::start(&[]);
+    let observers = Observers::new(vec![harness.context.coordinators.clone()]);
+    let coordinator = Arc::downgrade(&harness.coordinator());
+    let partition = harness.coordinator().partition().clone();
+    let mut join = harness.send(ApiKey::JoinGroup as i16, 3, &join_request(GROUP, ""));
+
+    let same_index = harness.context.node.topics().partition(TOPIC, partition.id.partition);
+    observers.reassigned(&same_index.unwrap());
+    assert!(!harness.poll(&mut join), "another topic does not affect the group");
+
+    observers.reassigned(&partition);
+    let joined = harness.response::<JoinGroupRequest>(join, 3);
+    assert_eq!(joined.error_code, ResponseError::NotCoordinator.code());
+    assert_eq!(coordinator.strong_count(), 0, "it would keep the replica's files open");
+    assert_eq!(harness.context.coordinators.groups.all().len(), 2);
 }
 
 #[test]
