@@ -35,15 +35,14 @@ impl Reconciler {
             .update(|topics| removed.extend(gone().filter_map(|topic| Some((topic.id, topics.remove(topic.id)?)))));
         for topic in gone() {
             self.hosted.traffic.remove_topic(topic.id);
-            let Some(local) = removed.remove(&topic.id) else {
-                continue;
-            };
             self.peers.leaders().remove_topic(topic.id);
-            for partition in local.partitions.values() {
+            let local = removed.remove(&topic.id);
+            for partition in local.iter().flat_map(|it| it.partitions.values()) {
                 partition.close();
                 self.remove_directory(partition, after);
             }
             self.backoff.lock().forget_topic(topic.id);
+            // Even a node without a replica may coordinate groups that have offsets for the topic.
             if let Some(observer) = self.observer.get() {
                 observer.removed(&topic.name, topic.id);
             }

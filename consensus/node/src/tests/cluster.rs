@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, BytesMut};
 use consensus::{FOUNDER, RemoteState};
+use parking_lot::Mutex;
 use remote::simulated::{SimulatedRuntime, SimulatedStore};
 use storage::journal::GroupId;
 use uuid::Uuid;
@@ -14,10 +15,10 @@ use crate::fixture::{TestNode, batch, cluster_disk};
 use crate::metadata::decide::move_replicas;
 use crate::metadata::features::WEIR;
 use crate::metadata::image::{self, Broker, ResourceType};
-use crate::metadata::record::{Directory, Record, TopicRecord};
+use crate::metadata::record::{Directory, Record, RemoveTopicRecord, TopicRecord};
 use crate::tiering::{RemoteSettings, RemoteStorage};
 use crate::transport::{Frame, Outbox, remote_states};
-use crate::{Commit, Node, Partition, PartitionSettings};
+use crate::{Commit, Node, Partition, PartitionSettings, TopicObserver};
 
 const GROUP: GroupId = GroupId::new(Uuid::from_u128(7), 0);
 const NODES: [i32; 3] = [1, 2, 3];
@@ -185,4 +186,29 @@ fn leader_sends_its_remote_pointer_to_a_follower_with_a_full_disk() {
     let (group, member, state) = sent.expect("a remote state was sent");
     assert_eq!((group, member), (GROUP, cluster.partition(3).member()));
     assert_eq!(RemoteState::decode(&state), cluster.partition(1).remote_state());
+}
+
+#[test]
+fn node_without_a_replica_forgets_a_deleted_topic() {
+    #[derive(Default)]
+    struct Deletions(Mutex<Vec<Uuid>>);
+
+    impl TopicObserver for Deletions {
+        fn opened(&self, _: &Arc<Partition>) {}
+
+        fn removed(&self, _: &str, id: Uuid) {
+            self.0.lock().push(id);
+        }
+
+        fn configured(&self, _: &image::Image) {}
+    }
+
+    let cluster = Cluster::with_replicas(&[1, 2]);
+    let (node, deletions) = (&cluster.nodes[&3], Arc::new(Deletions::default()));
+    node.set_observer(deletions.clone());
+    cluster.run_until(|| node.peers().leaders().of(GROUP).is_some());
+    let topic_id = GROUP.topic_id;
+    cluster.commit([Record::RemoveTopic(RemoveTopicRecord { topic_id })]);
+    assert_eq!(*deletions.0.lock(), [topic_id]);
+    assert_eq!(node.peers().leaders().of(GROUP), None);
 }
