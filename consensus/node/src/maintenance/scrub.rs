@@ -5,8 +5,8 @@
 //! It has no thread: the owner calls [`Scrubber::run`] as often as its rate limit allows.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use storage::journal::GroupId;
@@ -41,7 +41,8 @@ pub struct Scrubber {
 struct ScrubRound {
     /// When the next round starts; `None` before the first call.
     next_ms: Option<u64>,
-    waiting: VecDeque<Arc<Partition>>,
+    /// A round can take days, and must not keep the files of removed replicas open.
+    waiting: VecDeque<Weak<Partition>>,
     cursor: Scrub,
     read_errors: u32,
     /// Whether the first round has begun.
@@ -93,21 +94,24 @@ impl Scrubber {
                 round.next_ms = Some(now + interval_ms);
                 round.cursor = Scrub::default();
                 round.has_begun = true;
-                round.waiting = self.hosted.all().into();
+                round.waiting = self.hosted.all().iter().map(Arc::downgrade).collect();
             } else if !round.has_begun {
                 self.queue_unverified_partitions(&mut round);
             }
         }
-        let Some(partition) = round.waiting.front().cloned() else {
+        let Some(partition) = round.waiting.front().map(Weak::upgrade) else {
             return 0;
         };
-        let (bytes, is_done) = self.scrub_partition(&partition, &mut round, budget);
+        let (bytes, is_done) = match &partition {
+            Some(partition) => self.scrub_partition(partition, &mut round, budget),
+            None => (0, true),
+        };
         self.counters.bytes.fetch_add(bytes, Ordering::Relaxed);
-        let is_verified = !round.has_begun && partition.reader().first_unverified().is_none();
-        if is_verified {
+        let verified = partition.filter(|it| !round.has_begun && it.reader().first_unverified().is_none());
+        if let Some(partition) = &verified {
             log::info!(%partition, "verified the segments that were adopted from Kafka");
         }
-        if is_done || is_verified {
+        if is_done || verified.is_some() {
             round.waiting.pop_front();
             round.cursor = Scrub::default();
             round.read_errors = 0;
@@ -125,7 +129,7 @@ impl Scrubber {
     fn queue_unverified_partitions(&self, round: &mut ScrubRound) {
         for partition in self.hosted.all() {
             if partition.reader().first_unverified().is_some() && round.adopted.insert(partition.id) {
-                round.waiting.push_back(partition);
+                round.waiting.push_back(Arc::downgrade(&partition));
             }
         }
         round.cursor = cursor_at_first_unverified(round.waiting.front());
@@ -210,7 +214,7 @@ impl Scrubber {
 }
 
 /// A scrub that begins at a partition's first unverified segment.
-fn cursor_at_first_unverified(partition: Option<&Arc<Partition>>) -> Scrub {
-    let first = partition.and_then(|partition| partition.reader().first_unverified());
+fn cursor_at_first_unverified(partition: Option<&Weak<Partition>>) -> Scrub {
+    let first = partition.and_then(|partition| partition.upgrade()?.reader().first_unverified());
     first.map_or_else(Scrub::default, Scrub::of_segment)
 }

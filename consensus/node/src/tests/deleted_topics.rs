@@ -2,6 +2,7 @@
 //! journal has it.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use storage::compression::Codec;
 use storage::disk::Disk;
@@ -139,4 +140,15 @@ async fn retention_rewrites_failed_progress_mark_before_removing_segments() {
     let node = TestNode::restart(disk);
     let partition = node.node.topics().partition("t", 0).unwrap();
     assert_eq!(partition.out_of_service(), None);
+}
+
+#[tokio::test]
+async fn scrub_round_does_not_keep_waiting_partitions_alive() {
+    let mut node = TestNode::start();
+    node.create_topic("t", 2, &[]).await;
+    node.stop_threads();
+    let waiting = node.node.topics().partition("t", 1).unwrap();
+    let references = Arc::strong_count(&waiting);
+    assert!(node.node.scrubber().run(1, 0) > 0, "a round has begun");
+    assert_eq!(Arc::strong_count(&waiting), references);
 }
