@@ -10,6 +10,8 @@ use uuid::Uuid;
 use weir_view::MappedBatch;
 
 const MIN_BYTES: usize = 2 << 20;
+/// A view's partitions read a batch at about the same time, so older entries would only fill the cache.
+const MAX_AGE_MS: u64 = 60_000;
 const READ_LOCK_STRIPES: usize = 64;
 
 /// The view's id, the source partition, and the batch's base offset and CRC.
@@ -25,7 +27,8 @@ pub(super) struct BatchCache {
 #[derive(Default)]
 struct Entries {
     batches: HashMap<Key, Arc<MappedBatch>>,
-    sizes: VecDeque<(Key, usize)>,
+    /// The key, size and insertion time of each entry, oldest first.
+    queue: VecDeque<(Key, usize, u64)>,
     bytes: usize,
 }
 
@@ -48,16 +51,36 @@ impl BatchCache {
         self.entries.lock().batches.get(key).cloned()
     }
 
-    pub(super) fn insert(&self, key: Key, batch: Arc<MappedBatch>, bytes: usize) {
+    pub(super) fn insert(&self, key: Key, batch: Arc<MappedBatch>, bytes: usize, now_ms: u64) {
         let mut entries = self.entries.lock();
         entries.batches.insert(key, batch);
-        entries.sizes.push_back((key, bytes));
+        entries.queue.push_back((key, bytes, now_ms));
         entries.bytes += bytes;
-        while entries.bytes > self.capacity
-            && let Some((oldest, bytes)) = entries.sizes.pop_front()
+        while let Some(&(oldest, bytes, inserted_ms)) = entries.queue.front()
+            && (entries.bytes > self.capacity || inserted_ms + MAX_AGE_MS < now_ms)
         {
+            entries.queue.pop_front();
             entries.batches.remove(&oldest);
             entries.bytes -= bytes;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn evicts_by_age_and_by_size() {
+        let cache = BatchCache::new(0);
+        let key = |offset: i64| (Uuid::nil(), 0, offset, 0);
+        let batch = Arc::new(MappedBatch::new(0..1, 0, false));
+        let cached = || [0, 1, 2, 3].map(|offset| cache.get(&key(offset)).is_some());
+        cache.insert(key(0), batch.clone(), 1, 0);
+        cache.insert(key(1), batch.clone(), 1, 1);
+        cache.insert(key(2), batch.clone(), 1, MAX_AGE_MS + 1);
+        assert_eq!(cached(), [false, true, true, false]);
+        cache.insert(key(3), batch, cache.capacity - 1, MAX_AGE_MS + 1);
+        assert_eq!(cached(), [false, false, true, true]);
     }
 }

@@ -280,7 +280,8 @@ impl Views {
         let (bytes, mapped) = (ENTRY_OVERHEAD + mapped.bytes(), Arc::new(mapped));
         // With a single view partition, a batch is read again only if a pull stopped in the middle of it.
         if view.readable_until_ms.len() > 1 || bytes > MAX_CHANGE_BYTES_PER_PARTITION - PULL_BYTES_PER_PARTITION {
-            self.cache.insert(key, mapped.clone(), bytes);
+            let now_ms = self.node.clock().monotonic_ms();
+            self.cache.insert(key, mapped.clone(), bytes, now_ms);
         }
         Ok(mapped)
     }
