@@ -165,6 +165,8 @@ impl<M: Machine> Coordinator<M> {
                     is_outdated: false,
                 };
             }
+            // The replica has just been closed, for example by a reassignment.
+            Err(_) if files.hold().is_none() => {}
             Err(error) => {
                 tracing::warn!(target: LOG_TARGET, path = %path.display(), %error, "cannot write the coordinator checkpoint; the next start will replay more of the log");
             }

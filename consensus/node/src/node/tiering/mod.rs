@@ -261,7 +261,8 @@ impl Tiering {
         };
         let mut all = self.leaderships.lock();
         let led = all.get_mut(&partition.id);
-        let Some(led) = led.filter(|led| Arc::ptr_eq(&led.progress, &progress)) else {
+        // The task of a closed partition may have failed because its files or objects were deleted.
+        let Some(led) = led.filter(|led| Arc::ptr_eq(&led.progress, &progress) && !partition.is_closed()) else {
             return;
         };
         let interval_ms = self.settings().interval_ms;
