@@ -226,6 +226,33 @@ def _reassign(cluster: Cluster) -> str:
     return f"{count} records went from 1 to 3"
 
 
+def _recreate(cluster: Cluster) -> str:
+    """A group has no offsets for a recreated topic, whether or not its coordinator had a replica of the deleted one."""
+    group, count = "recreated", 5
+    topics = {f"recreated-{node}": node for node in NODES[:2]}
+
+    def create() -> None:
+        for topic, node in topics.items():
+            cluster.topics("--create", "--topic", topic, "--replica-assignment", str(node))
+            cluster.tool("ProducerPerformance", "--topic", topic, "--num-records", str(count), "--record-size", "100",
+                         "--throughput", "-1")
+
+    def consume() -> None:
+        total = count * len(topics)
+        output = cluster.tool("consumer.ConsoleConsumer", "--include", "recreated-.*", "--group", group, "--from-beginning",
+                              "--max-messages", str(total), "--timeout-ms", "30000")
+        _check(output, f"Processed a total of {total} messages")
+
+    create()
+    consume()
+    offsets = cluster.tool("consumer.group.ConsumerGroupCommand", "--describe", "--group", group)
+    assert all(re.search(rf"{topic}\s+0\s+{count}\s", offsets) for topic in topics), offsets
+    cluster.topics("--delete", "--topic", "recreated-.*")
+    create()
+    consume()
+    return "no record was skipped"
+
+
 def _unregister(cluster: Cluster) -> str:
     """A broker that is gone is unregistered, and the next one with its id gets its replicas."""
     topic, gone = "kept", cluster.brokers[2]
@@ -251,7 +278,7 @@ def _unregister(cluster: Cluster) -> str:
 
 def _run(run: Run, _: Broker) -> None:
     checks = {"cluster.leaders": _leaders, "cluster.quorum": _quorum, "cluster.racks": _racks,
-              "cluster.reassign": _reassign, "cluster.unregister": _unregister}
+              "cluster.reassign": _reassign, "cluster.recreate": _recreate, "cluster.unregister": _unregister}
     if not any(map(run.wants, checks)):
         return
     with Cluster(run.kind, run.directory / "cluster") as cluster:

@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 
 use client::streams::TopologyDescriptionUpdateRequest;
 use kafka_protocol::ResponseError;
+use uuid::Uuid;
 
 use super::{Answer, Coordinator, Coordinators};
 use crate::group::{GroupError, JOINING_EPOCH, Lookup, MetadataSource, Now, Shard, Token};
@@ -83,32 +84,37 @@ impl Coordinators {
         self.groups.find(group_id)
     }
 
-    /// Removes the offsets of deleted topics a second time. The first removal can miss a commit that was validated just
-    /// before the deletion, and its append can fail.
+    /// Removes the offsets of deleted topics after a load, and once more after a deletion. The first removal can miss a
+    /// commit that was validated just before the deletion, and its append can fail.
     pub(super) fn purge_deleted_topics(&self) {
-        let deleted = std::mem::take(&mut *self.deleted_topics.lock());
-        let Some(node) = self.node.upgrade().filter(|_| !deleted.is_empty()) else {
-            return;
-        };
-        let image = node.image();
-        for topic in deleted.iter().filter(|topic| image.topic(topic).is_none()) {
-            self.topic_deleted(topic);
-        }
-    }
-
-    pub(super) fn topic_deleted(&self, topic: &str) {
-        self.groups
-            .for_each(|coordinator| coordinator.update_shard(|shard, now| shard.topic_deleted(topic, now)));
-    }
-
-    /// If the coordinator has just loaded, queues the removal of its offsets for topics that no longer exist.
-    pub(super) fn queue_deleted_topics(&self, coordinator: &Coordinator) {
-        if let Some(node) = self.node.upgrade().filter(|_| coordinator.take_just_loaded()) {
+        let Some(node) = self.node.upgrade() else { return };
+        let has_deletions = self.has_new_deletions.swap(false, Ordering::AcqRel);
+        let may_lag = node.metadata_partition().has_company();
+        let purge = |shard: &mut Shard, now: Now| {
             let image = node.image();
-            let topics = coordinator.read(Shard::topics).unwrap_or_default().into_iter();
-            self.deleted_topics
-                .lock()
-                .extend(topics.filter(|topic| image.topic(topic).is_none()));
-        }
+            let is_obsolete = |name: &str, id: Uuid| {
+                // In a cluster, a missing topic may be newer than this node's metadata.
+                let is_known = || !may_lag || (id.is_nil() && node.reuses_topic_name(name, id));
+                node.is_deleted(id) || (image.topic(name).is_none() && is_known())
+            };
+            shard.remove_offsets(is_obsolete, now);
+        };
+        self.groups.for_each(|coordinator| {
+            if coordinator.take_just_loaded() || has_deletions {
+                coordinator.update_shard(purge);
+            }
+        });
+    }
+
+    /// Removes a deleted topic from the loaded groups. If this node's metadata lags, they may already have offsets of
+    /// a new topic with the same name.
+    pub(super) fn topic_deleted(&self, topic: &str, topic_id: Uuid) {
+        self.groups.for_each(|coordinator| {
+            coordinator.update_shard(|shard, now| {
+                shard.remove_offsets(|name, id| id == topic_id || (id.is_nil() && name == topic), now);
+            });
+            coordinator.update_shard(|shard, now| shard.forget_share_states(topic_id, now));
+        });
+        self.has_new_deletions.store(true, Ordering::Release);
     }
 }

@@ -34,13 +34,11 @@ mod transactions;
 #[cfg(feature = "test-support")]
 pub mod test_support;
 
-use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 
@@ -73,8 +71,8 @@ pub struct Coordinators {
     pub transactions: Shards<transaction::Shard>,
     /// The coordinators of `__share_group_state`.
     pub shares: Shards<share::state::Shard>,
-    /// Deleted topics whose offsets the next housekeeping pass removes, possibly for the second time.
-    deleted_topics: Mutex<BTreeSet<Arc<str>>>,
+    /// Whether a topic was deleted since the last housekeeping pass.
+    has_new_deletions: AtomicBool,
     next_checkpoint_ms: AtomicU64,
     next_snapshot_ms: AtomicU64,
     snapshot: ArcSwap<Snapshot>,
@@ -135,8 +133,10 @@ impl Coordinators {
         let new_groups = move || {
             let new_uuid = new_uuid.clone();
             let metadata = groups::metadata_source(&weak_node);
+            let node = weak_node.clone();
             group::Shard::new(config.clone(), Box::new(move || new_uuid()))
                 .with_metadata(metadata)
+                .with_deletions(move |id| node.upgrade().is_some_and(|node| node.is_deleted(id)))
                 .with_events(events.clone())
         };
         let config = settings.transactions;
@@ -149,7 +149,7 @@ impl Coordinators {
             groups: Shards::new(node, &shared, (Limit::MaxGroups, settings.max_groups), new_groups),
             shared,
             settings,
-            deleted_topics: Mutex::default(),
+            has_new_deletions: AtomicBool::new(false),
             next_checkpoint_ms: AtomicU64::new(0),
             next_snapshot_ms: AtomicU64::new(0),
             snapshot: ArcSwap::default(),
@@ -192,12 +192,9 @@ impl Coordinators {
     /// second, but not on an I/O thread, because it blocks on the disk.
     pub fn housekeep(&self) {
         let now_ms = self.shared.clock.monotonic_ms();
+        // Retries a load that failed with a read error.
+        self.groups.for_each(Coordinator::load);
         self.purge_deleted_topics();
-        self.groups.for_each(|coordinator| {
-            // Retries a load that failed with a read error.
-            coordinator.load();
-            self.queue_deleted_topics(coordinator);
-        });
         self.transactions.for_each(Coordinator::load);
         self.shares.for_each(Coordinator::load);
         if advance_deadline_if_due(&self.next_checkpoint_ms, now_ms, CHECKPOINT_INTERVAL_MS) {
@@ -224,9 +221,7 @@ impl TopicObserver for Coordinators {
     fn opened(&self, partition: &Arc<Partition>) {
         self.transactions.on_partition_opened(partition);
         self.shares.on_partition_opened(partition);
-        if let Some(coordinator) = self.groups.on_partition_opened(partition) {
-            self.queue_deleted_topics(&coordinator);
-        }
+        self.groups.on_partition_opened(partition);
     }
 
     fn reassigned(&self, partition: &Partition) {
@@ -240,11 +235,7 @@ impl TopicObserver for Coordinators {
         self.transactions.on_topic_removed(topic);
         self.shares.on_topic_removed(topic);
         if topic != CONSUMER_OFFSETS_TOPIC {
-            self.topic_deleted(topic);
-            self.groups.for_each(|coordinator| {
-                coordinator.update_shard(|shard, now| shard.forget_share_states(topic_id, now))
-            });
-            self.deleted_topics.lock().insert(topic.into());
+            self.topic_deleted(topic, topic_id);
         }
     }
 

@@ -126,8 +126,10 @@ impl<M: Machine> Shards<M> {
     }
 
     /// Creates a coordinator for the partition, if it belongs to this internal topic.
-    pub(super) fn on_partition_opened(&self, partition: &Arc<Partition>) -> Option<Arc<Coordinator<M>>> {
-        let node = self.node.upgrade().filter(|_| &*partition.topic == M::TOPIC)?;
+    pub(super) fn on_partition_opened(&self, partition: &Arc<Partition>) {
+        let Some(node) = self.node.upgrade().filter(|_| &*partition.topic == M::TOPIC) else {
+            return;
+        };
         let coordinator = Coordinator::new(&node, partition.clone(), self.context.clone());
         self.partitions.rcu(|partitions| {
             let mut partitions = BTreeMap::clone(partitions);
@@ -137,7 +139,6 @@ impl<M: Machine> Shards<M> {
         // Load synchronously, so that the state is ready before the first client connects.
         coordinator.load();
         coordinator.watch_partition(&node);
-        Some(coordinator)
     }
 
     /// Drops the coordinator of a replica that has moved away, if it belongs to this internal topic.

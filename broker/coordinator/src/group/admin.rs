@@ -86,7 +86,7 @@ impl Shard {
                 continue;
             };
             let before = tombstones.len();
-            for (topic, partition) in live_offsets(group, &self.runtime.appends, |_| true) {
+            for (topic, partition) in live_offsets(group, &self.runtime.appends, |_, _| true) {
                 tombstones.push(tombstone(&group.id, &topic, partition));
             }
             self.runtime

@@ -51,8 +51,7 @@ impl Shard {
         self.applied = 0;
     }
 
-    /// Returns the topics that have committed offsets. Used to call [`Shard::topic_deleted`] for topics whose offsets
-    /// were not removed before a shutdown.
+    /// Returns the topics that have committed offsets.
     pub fn topics(&self) -> std::collections::BTreeSet<Arc<str>> {
         self.groups
             .values()

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
+use uuid::Uuid;
 
 use super::appends::{Appends, Change};
 use super::consumer_protocol::CONSUMER_PROTOCOL_TYPE;
@@ -30,7 +31,7 @@ impl Shard {
                 return self.runtime.respond(token, Response::OffsetDelete(response));
             }
         };
-        let live = live_offsets(group, &self.runtime.appends, |_| true);
+        let live = live_offsets(group, &self.runtime.appends, |_, _| true);
         let mut tombstones = Vec::new();
         let mut topics = Vec::with_capacity(request.topics.len());
         for topic in &request.topics {
@@ -68,13 +69,24 @@ impl Shard {
 
     /// Removes a deleted topic's offsets from every group, including pending commits, regardless of subscriptions.
     pub fn topic_deleted(&mut self, topic: &str, now: Now) {
+        self.remove_offsets(|name, _| name == topic, now);
+    }
+
+    /// Removes the offsets whose topic name and id are obsolete. A tombstone has no topic id, so it is not written for
+    /// a partition that also has a committed or pending offset of a recreated topic.
+    pub(crate) fn remove_offsets(&mut self, is_obsolete: impl Fn(&str, Uuid) -> bool, now: Now) {
         self.runtime.now = now;
         let mut tombstones = Vec::new();
         let mut touched = Vec::new();
         for group in self.groups.values() {
+            let obsolete = live_offsets(group, &self.runtime.appends, &is_obsolete);
+            if obsolete.is_empty() {
+                continue;
+            }
+            let current = live_offsets(group, &self.runtime.appends, |name, id| !is_obsolete(name, id));
             let before = tombstones.len();
-            for (topic, partition) in live_offsets(group, &self.runtime.appends, |name| name == topic) {
-                tombstones.push(tombstone(&group.id, &topic, partition));
+            for (topic, partition) in obsolete.difference(&current) {
+                tombstones.push(tombstone(&group.id, topic, *partition));
             }
             if tombstones.len() > before {
                 touched.push(Arc::clone(&group.id));
@@ -112,21 +124,20 @@ fn validate<'a>(group: Option<&'a Group>, appends: &Appends, group_id: &str) -> 
 pub(crate) fn live_offsets(
     group: &Group,
     appends: &Appends,
-    is_wanted: impl Fn(&str) -> bool,
+    is_wanted: impl Fn(&str, Uuid) -> bool,
 ) -> BTreeSet<(Arc<str>, i32)> {
     let mut live: BTreeSet<(Arc<str>, i32)> = group
         .offsets
         .iter()
-        .map(|(topic, partition, _)| (topic, partition))
-        .chain(group.pending.partitions())
-        .filter(|(topic, _)| is_wanted(topic))
-        .map(|(topic, partition)| (Arc::clone(topic), partition))
+        .chain(group.pending.iter())
+        .filter(|(topic, _, offset)| is_wanted(topic, offset.topic_id))
+        .map(|(topic, partition, _)| (Arc::clone(topic), partition))
         .collect();
     if appends.is_pending(group.offsets_append) {
         for change in appends.changes() {
-            if let Change::Offset(key, Some(_)) = change
+            if let Change::Offset(key, Some(offset)) = change
                 && key.group == group.id
-                && is_wanted(&key.topic)
+                && is_wanted(&key.topic, offset.topic_id)
             {
                 live.insert((Arc::clone(&key.topic), key.partition));
             }

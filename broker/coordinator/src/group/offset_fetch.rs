@@ -4,8 +4,8 @@
 //! earlier ones, and a partition with a pending transactional offset gets UNSTABLE_OFFSET_COMMIT. A missing group or
 //! offset is not an error and returns offset −1.
 //!
-//! Member id and epoch (version 9) apply only to consumer and streams groups. An offset committed for a different topic
-//! id with the same name is not returned.
+//! Member id and epoch (version 9) apply only to consumer and streams groups. An offset committed for a deleted topic,
+//! or for a different topic id than the requested one, is not returned.
 
 use std::sync::Arc;
 
@@ -107,7 +107,10 @@ impl Shard {
                         let is_other = |offset: &&CommittedOffset| {
                             !offset.topic_id.is_nil() && !topic.topic_id.is_nil() && offset.topic_id != topic.topic_id
                         };
-                        partition_response(*partition, offset.filter(|offset| !is_other(offset)))
+                        partition_response(
+                            *partition,
+                            offset.filter(|offset| !is_other(offset) && self.is_visible(offset)),
+                        )
                     };
                     OffsetFetchResponseTopics::default()
                         .with_name(topic.name.clone())
@@ -118,7 +121,8 @@ impl Shard {
             None => offsets
                 .into_iter()
                 .flat_map(|offsets| offsets.topics())
-                .map(|(name, all)| topic_response(name, all))
+                .map(|(name, all)| self.topic_response(name, all))
+                .filter(|topic| !topic.partitions.is_empty())
                 .collect(),
         };
         let pending = self.groups.get(&*request.group_id.0).map(|group| &group.pending);
@@ -135,15 +139,20 @@ impl Shard {
             .with_group_id(request.group_id.clone())
             .with_topics(topics)
     }
-}
 
-fn topic_response(topic: &str, partitions: &PartitionOffsets) -> OffsetFetchResponseTopics {
-    let partitions = partitions
-        .iter()
-        .map(|(partition, offset)| partition_response(*partition, Some(offset)));
-    OffsetFetchResponseTopics::default()
-        .with_name(str_bytes(topic).into())
-        .with_partitions(partitions.collect())
+    fn is_visible(&self, offset: &CommittedOffset) -> bool {
+        !(self.runtime.is_deleted)(offset.topic_id)
+    }
+
+    fn topic_response(&self, topic: &str, partitions: &PartitionOffsets) -> OffsetFetchResponseTopics {
+        let partitions = partitions
+            .iter()
+            .filter(|(_, offset)| self.is_visible(offset))
+            .map(|(partition, offset)| partition_response(*partition, Some(offset)));
+        OffsetFetchResponseTopics::default()
+            .with_name(str_bytes(topic).into())
+            .with_partitions(partitions.collect())
+    }
 }
 
 fn partition_response(partition: i32, offset: Option<&CommittedOffset>) -> OffsetFetchResponsePartitions {

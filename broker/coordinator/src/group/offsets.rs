@@ -29,7 +29,7 @@ pub(crate) struct CommittedOffset {
     pub(crate) commit_timestamp_ms: i64,
     /// Wall clock; set only if the commit specified its own retention.
     pub(crate) expire_timestamp_ms: Option<i64>,
-    /// Nil if the client sent none.
+    /// Nil if the record's version has no topic id.
     pub(crate) topic_id: Uuid,
     /// The record's offset in `__consumer_offsets`.
     pub(crate) record_offset: i64,

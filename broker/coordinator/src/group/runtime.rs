@@ -81,6 +81,8 @@ pub(crate) struct Runtime {
     pub(crate) share_orders: StateChangeQueue,
     pub(crate) counters: Counters,
     pub(crate) metadata: MetadataSource,
+    /// Whether a topic is known to be deleted. One that is merely missing may be newer than this node's metadata.
+    pub(crate) is_deleted: Box<dyn Fn(Uuid) -> bool + Send>,
     uuids: UuidSource,
 }
 
@@ -97,6 +99,7 @@ impl Runtime {
             share_orders: StateChangeQueue::default(),
             counters: Counters::default(),
             metadata: Box::new(|| None),
+            is_deleted: Box::new(|_| false),
             uuids,
         }
     }

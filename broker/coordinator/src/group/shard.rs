@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
+use uuid::Uuid;
 
 use super::appends::AppendId;
 use super::classic::rebalance;
@@ -46,6 +47,13 @@ impl Shard {
     #[must_use]
     pub fn with_metadata(mut self, source: MetadataSource) -> Self {
         self.runtime.metadata = source;
+        self
+    }
+
+    /// Sets the test for deleted topics, whose offsets are hidden even before their tombstones are committed.
+    #[must_use]
+    pub(crate) fn with_deletions(mut self, is_deleted: impl Fn(Uuid) -> bool + Send + 'static) -> Self {
+        self.runtime.is_deleted = Box::new(is_deleted);
         self
     }
 

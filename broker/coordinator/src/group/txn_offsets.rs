@@ -13,7 +13,7 @@ use storage::record_batch::Marker;
 
 use super::appends::{Change, Completion, TransactionalAppend, Waiter};
 use super::config::MAX_PENDING_APPENDS;
-use super::offsets::Offsets;
+use super::offsets::{CommittedOffset, Offsets};
 use super::records;
 use super::runtime::{Effect, Now, Response, Token};
 use super::shard::Shard;
@@ -38,10 +38,9 @@ impl PendingOffsets {
             && !Bug::PendingTakenForStable.is_planted()
     }
 
-    /// The partitions with pending offsets.
-    pub(crate) fn partitions(&self) -> impl Iterator<Item = (&Arc<str>, i32)> {
-        let all = self.0.values().flat_map(Offsets::iter);
-        all.map(|(topic, partition, _)| (topic, partition))
+    /// The pending offsets of all producers.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Arc<str>, i32, &CommittedOffset)> {
+        self.0.values().flat_map(Offsets::iter)
     }
 
     pub(crate) fn remove(&mut self, topic: &str, partition: i32) {

@@ -416,3 +416,26 @@ fn topic_deletion_removes_committed_and_pending_offsets() {
     assert_eq!(harness.shard.metrics().offsets, 1);
     assert_eq!(harness.replayed().checkpoint(), harness.shard.checkpoint());
 }
+
+#[test]
+fn topic_deletion_keeps_committed_and_pending_offsets_of_its_successor() {
+    let (old, new) = (Uuid::from_u128(1), Uuid::from_u128(2));
+    for (committed, pending, expected) in [(old, old, -1), (old, new, 6), (new, new, 6), (new, old, -1)] {
+        let mut harness = Harness::new();
+        for (topic_id, offset) in [(committed, 5), (pending, 6)] {
+            let mut request = Harness::commit_request("", -1, &[("t", 0, offset)]);
+            request.topics[0].topic_id = topic_id;
+            harness.send_commit(&request);
+            harness.commits_appends = false;
+        }
+        harness.shard.runtime.is_deleted = Box::new(move |id| id == old);
+        harness.shard.remove_offsets(|_, id| id == old, harness.now);
+        harness.run();
+        assert_eq!(harness.offset_of("t"), if committed == old { -1 } else { 5 });
+        while !harness.appends.is_empty() {
+            harness.commit();
+        }
+        assert_eq!(harness.offset_of("t"), expected);
+        assert_eq!(harness.replayed().checkpoint(), harness.shard.checkpoint());
+    }
+}

@@ -8,6 +8,8 @@ use kafka_protocol::messages::offset_fetch_request::{
 use kafka_protocol::messages::{
     ApiKey, DeleteTopicsRequest, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
 };
+use node::TopicObserver;
+use storage::disk::simulated::CrashOptions;
 use uuid::Uuid;
 use weir_metrics::Limit;
 
@@ -212,6 +214,52 @@ fn deleting_a_topic_deletes_its_offsets() {
     harness.context.coordinators.housekeep();
     harness.create_topic(TOPIC, PARTITIONS);
     assert_eq!(harness.fetch(GROUP, 0), -1);
+}
+
+/// Deletes [`TOPIC`] and creates it again. Returns its former id.
+fn recreate_topic(harness: &Harness) -> Uuid {
+    let id = harness.context.node.image().topic(TOPIC).unwrap().id;
+    let delete = DeleteTopicsRequest::default()
+        .with_topic_names(vec![topic_name(TOPIC)])
+        .with_timeout_ms(10_000);
+    assert_eq!(harness.call(5, &delete).responses[0].error_code, 0);
+    harness.create_topic(TOPIC, PARTITIONS);
+    id
+}
+
+#[test]
+fn offset_that_outlives_its_topic_is_hidden_and_removed_after_a_load() {
+    let harness = Harness::start(&[]);
+    let mut late = commit_request(GROUP, TOPIC, &[(0, 5)]);
+    late.topics[0].topic_id = recreate_topic(&harness);
+    let submitted = harness
+        .coordinator()
+        .call(|shard, token, now| shard.offset_commit(token, 9, &late, now));
+    assert!(submitted.is_ok());
+    assert_eq!(harness.commit(GROUP, &[(1, 7)]), [0]);
+
+    harness.disk.crash(CrashOptions::default());
+    let harness = Harness::open(harness.disk.clone(), &[]);
+    for stored in [2, 1] {
+        assert_eq!((harness.fetch(GROUP, 0), harness.fetch(GROUP, 1)), (-1, 7));
+        assert_eq!(
+            harness.fetch_topics(GROUP, None).groups[0].topics[0].partitions.len(),
+            1
+        );
+        assert_eq!(harness.coordinator().read(|shard| shard.metrics().offsets), Ok(stored));
+        harness.context.coordinators.housekeep();
+        harness.flush();
+    }
+}
+
+#[test]
+fn late_notice_of_a_deletion_keeps_the_offsets_of_the_recreated_topic() {
+    let harness = Harness::start(&[]);
+    let former_id = recreate_topic(&harness);
+    assert_eq!(harness.commit(GROUP, &[(0, 5)]), [0]);
+    harness.context.coordinators.removed(TOPIC, former_id);
+    harness.context.coordinators.housekeep();
+    assert_eq!(harness.fetch(GROUP, 0), 5);
 }
 
 #[test]
