@@ -199,6 +199,17 @@ impl Tables {
         tables.filter(|table| table.serves()).collect()
     }
 
+    /// The number of skipped keys by topic and reason, over the partitions that are open as tables on this node.
+    pub fn skipped(&self) -> BTreeMap<(Arc<str>, SkipReason), u64> {
+        let mut counts = BTreeMap::new();
+        for table in self.serving_tables() {
+            for (reason, keys) in table.keydir.skipped_counts_by_reason() {
+                *counts.entry((table.partition.topic.clone(), reason)).or_default() += keys;
+            }
+        }
+        counts
+    }
+
     /// Signals when to retry a batch after [`consensus::AppendError::Held`]. `None` if the table is not open.
     pub fn releases(&self, partition: &Partition) -> Option<Arc<Notify>> {
         let table = self.opened.read().get(&partition.id)?.loaded()?;
@@ -254,6 +265,9 @@ impl Tables {
         {
             return Ok(handle.table.clone());
         }
+        if image.topic_by_id(partition.id.topic_id).is_none() {
+            return Err(Error::Elsewhere(format!("{partition} is being created or deleted")));
+        }
         if let Some(handle) = opened.remove(&partition.id) {
             handle.keep_or_retire(false);
         }
@@ -263,8 +277,7 @@ impl Tables {
         }
         let participant = self.participant_of(partition);
         let (sender, table) = watch::channel(None);
-        let node = self.node.clone();
-        let (secret, failures) = (self.secret.clone(), self.failures.clone());
+        let (node, secret, failures) = (self.node.clone(), self.secret.clone(), self.failures.clone());
         let mut setup = Setup {
             // The real secret is read on the loading thread, which may block.
             secret: [0; SECRET_LEN],
@@ -289,8 +302,7 @@ impl Tables {
             started: Instant::now(),
             needs_no_leader: Arc::default(),
         };
-        let needs_no_leader = handle.needs_no_leader.clone();
-        let indexes = handle.indexes.clone();
+        let (needs_no_leader, indexes) = (handle.needs_no_leader.clone(), handle.indexes.clone());
         let (others, worker) = (Arc::downgrade(&self.opened), self.worker.clone());
         let is_checked = validates_produced_batches(image, &partition.topic);
         // Block producers until the table can validate their batches, and also if it fails to load.
@@ -343,13 +355,17 @@ impl Tables {
 /// Opens and closes tables as topics change. A topic that stops being a table releases its memory.
 impl TopicObserver for Tables {
     fn opened(&self, partition: &Arc<Partition>) {
-        if self.is_clustered() && is_table(&self.node.image(), &partition.topic) {
+        let image = self.node.image().clone();
+        // A new topic is not published yet, so its name may still have a deleted topic's settings. `configured` follows.
+        if image.topic_by_id(partition.id.topic_id).is_none() {
+            return;
+        }
+        if self.is_clustered() && is_table(&image, &partition.topic) {
             self.participant_of(partition);
         }
         self.hold_tombstones_if_view(partition);
         self.block_if_recovering(partition);
         self.close_if_incomplete(partition);
-        let image = self.node.image().clone();
         if validates_produced_batches(&image, &partition.topic) {
             // Maintenance retries after a failure.
             let _ = self.open(partition, &image);
@@ -365,18 +381,15 @@ impl TopicObserver for Tables {
     }
 
     fn removed(&self, topic: &str, _: Uuid) {
-        let mut opened = self.opened.write();
-        opened.retain(|_, handle| handle.keep_or_retire(*handle.partition.topic != *topic));
-        drop(opened);
+        let stays = |handle: &TableHandle| handle.keep_or_retire(*handle.partition.topic != *topic);
+        self.opened.write().retain(|_, handle| stays(handle));
         self.caches.release_retired_tables();
     }
 
     fn configured(&self, image: &Image) {
         if self.is_clustered() {
             let topics = self.node.topics().load_full();
-            let partitions = topics
-                .partitions()
-                .filter(|partition| is_table(image, &partition.topic));
+            let partitions = topics.partitions().filter(|it| is_table(image, &it.topic));
             partitions.for_each(|partition| _ = self.participant_of(partition));
         }
         self.failures.retain(|topic| is_table(image, topic));
@@ -464,17 +477,4 @@ async fn open_partition_table(
         });
     }
     Table::open_with_participant(node, partition, setup, participant).await
-}
-
-impl Tables {
-    /// The number of skipped keys by topic and reason, over the partitions that are open as tables on this node.
-    pub fn skipped(&self) -> BTreeMap<(Arc<str>, SkipReason), u64> {
-        let mut counts = BTreeMap::new();
-        for table in self.serving_tables() {
-            for (reason, keys) in table.keydir.skipped_counts_by_reason() {
-                *counts.entry((table.partition.topic.clone(), reason)).or_default() += keys;
-            }
-        }
-        counts
-    }
 }

@@ -164,14 +164,14 @@ impl Tables {
 
 impl FindTable for Tables {
     fn find_partition(&self, id: GroupId) -> Option<Arc<Partition>> {
-        let topic = self.node.image().topic_by_id(id.topic_id)?.name.clone();
-        self.node.topics().partition(&topic, id.partition)
+        self.node.image().topic_by_id(id.topic_id)?;
+        self.node.topics().partition_by_id(id.topic_id, id.partition)
     }
 
     async fn find_table(&self, id: GroupId) -> Result<Option<Arc<Table>>> {
         let topic = self.node.image().topic_by_id(id.topic_id).map(|it| it.name.clone());
         let Some(topic) = topic else { return Ok(None) };
-        let partition = self.node.topics().partition(&topic, id.partition);
+        let partition = self.node.topics().partition_by_id(id.topic_id, id.partition);
         let partition = partition.ok_or_else(|| Error::Unavailable(format!("{topic}-{} is not open", id.partition)))?;
         let table = await_open(self.open(&partition, &self.node.image().clone())?, &partition).await;
         if table.is_err() {

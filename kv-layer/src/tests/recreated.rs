@@ -6,11 +6,13 @@ use bytes::Bytes;
 use model::From;
 use node::config::{NodeConfig, Settings};
 use node::metadata::Decision;
-use node::metadata::record::{Record, RemoveTopicRecord};
+use node::metadata::image::{Partition, ResourceType};
+use node::metadata::record::{Record, RemoveTopicRecord, TopicRecord};
 use storage::disk::SimulatedDisk;
 use storage::disk::simulated::CrashOptions;
+use uuid::Uuid;
 
-use super::fixture::{TOPIC, TestClock, TestEnv, compact, wait};
+use super::fixture::{STRICT, TOPIC, TestClock, TestEnv, compact, wait};
 use crate::{OnlyIf, Outcome, Tables, Topic, Values, Write};
 
 fn write(env: &TestEnv, only_if: OnlyIf) -> Outcome {
@@ -75,4 +77,34 @@ fn a_watch_that_races_a_deletion_does_not_create_the_table() {
     assert!(watch.unwrap().is_none());
     while env.node.go_on() {}
     assert!(env.node.image().topic(TOPIC).is_none());
+}
+
+#[test]
+fn table_recreated_in_one_metadata_batch_gets_its_own_layout() {
+    let env = TestEnv::start_indexed(&SimulatedDisk::new(1), &Arc::default(), STRICT, &[]);
+    let config = NodeConfig::new(Settings::default()).unwrap();
+    let tables = Arc::new(Tables::new(env.node.clone(), &config));
+    env.node.set_observer(tables.clone());
+    let before = Arc::clone(&env.node.image());
+
+    let topic_id = env.table.partition.id.topic_id;
+    let mut records = vec![Record::RemoveTopic(RemoveTopicRecord { topic_id })];
+    let (name, topic_id) = (STRICT.to_owned(), Uuid::from_u128(77));
+    records.push(Record::Topic(TopicRecord { name, topic_id }));
+    records.extend((0..3).map(|index| Record::Partition(Partition::created(&[1], &[1]).record(topic_id, index))));
+    for (name, value) in before.overrides(ResourceType::Topic, STRICT) {
+        records.push(Record::config(ResourceType::Topic, STRICT, name, Some(value)));
+    }
+    env.node.propose(|_| Decision { records, response: () }).unwrap();
+    while env.node.go_on() {}
+
+    let counts = Vec::from_iter(tables.opened.read().values().map(|it| it.layout.partitions));
+    assert_eq!(counts, [3, 3, 3], "a strict table is opened without a request");
+
+    let partition = env.node.topics().partition(STRICT, 0).unwrap();
+    let unopened = Tables::new(env.node.clone(), &config);
+    assert!(
+        unopened.open(&partition, &before).is_err(),
+        "the image has the deleted table"
+    );
 }

@@ -34,12 +34,15 @@ impl Reconciler {
     }
 
     pub(super) fn apply_config_changes(&self, before: &Image, after: &Image) {
-        if before.is_configured_as(after) {
+        // A recreated topic's settings are new, even if they equal those of its predecessor.
+        let replaces = |name: &str, id| before.topic(name).is_some_and(|old| old.id != id);
+        let has_recreated = self.hosted.topics.load().iter().any(|it| replaces(&it.name, it.id));
+        if !has_recreated && before.is_configured_as(after) {
             return;
         }
         let all = self.broker_overrides(before) != self.broker_overrides(after);
         let kind = ResourceType::ClientMetrics;
-        let mut any = all || !before.resources(kind).eq(after.resources(kind));
+        let mut any = all || has_recreated || !before.resources(kind).eq(after.resources(kind));
         for topic in self.hosted.topics.load().iter() {
             let changed =
                 before.overrides(ResourceType::Topic, &topic.name) != after.overrides(ResourceType::Topic, &topic.name);
