@@ -61,11 +61,11 @@ const MIN_PARTITIONS_FOR_SYNCFS: usize = 4;
 
 /// Notified of changes to this node's topics. Called while metadata is being applied, so it must not block.
 pub trait TopicObserver: Send + Sync {
-    /// A partition was opened (at start, or just created).
+    /// A partition was opened (at start, or just created). The node's image does not have a just created topic yet.
     fn opened(&self, partition: &Arc<Partition>);
     /// A topic was deleted.
     fn removed(&self, topic: &str, id: Uuid);
-    /// A replica was closed because it moved to another node. Its disk space is freed only after all references are dropped.
+    /// A replica was closed because it moved away or was superseded. Its disk space is freed only after all references are dropped.
     #[doc(hidden)]
     fn reassigned(&self, _partition: &Partition) {}
     /// The configuration of topics or brokers changed.

@@ -184,6 +184,10 @@ impl Reconciler {
                     self.backoff.lock().mark_reopened(partition.id);
                 }
                 self.hosted.topics.remove(partition.id);
+                // The partition may move away before its successor is opened.
+                if let Some(observer) = self.observer.get() {
+                    observer.reassigned(partition);
+                }
             }
         }
         any

@@ -12,10 +12,10 @@ use uuid::Uuid;
 
 use super::tiered::RuntimeClock;
 use crate::fixture::{TestNode, batch, cluster_disk};
-use crate::metadata::decide::move_replicas;
+use crate::metadata::decide::{move_replicas, renew};
 use crate::metadata::features::WEIR;
 use crate::metadata::image::{self, Broker, ResourceType};
-use crate::metadata::record::{Directory, Record, RemoveTopicRecord, TopicRecord};
+use crate::metadata::record::{Directory, Record, RemoveTopicRecord, Renewal, TopicRecord};
 use crate::tiering::{RemoteSettings, RemoteStorage};
 use crate::transport::{Frame, Outbox, remote_states};
 use crate::{Commit, Node, Partition, PartitionSettings, TopicObserver};
@@ -211,4 +211,30 @@ fn node_without_a_replica_forgets_a_deleted_topic() {
     cluster.commit([Record::RemoveTopic(RemoveTopicRecord { topic_id })]);
     assert_eq!(*deletions.0.lock(), [topic_id]);
     assert_eq!(node.peers().leaders().of(GROUP), None);
+}
+
+#[test]
+fn observer_releases_a_superseded_replica() {
+    #[derive(Default)]
+    struct Released(Mutex<Vec<u64>>);
+
+    impl TopicObserver for Released {
+        fn opened(&self, _: &Arc<Partition>) {}
+
+        fn removed(&self, _: &str, _: Uuid) {}
+
+        fn reassigned(&self, partition: &Partition) {
+            self.0.lock().push(partition.member());
+        }
+
+        fn configured(&self, _: &image::Image) {}
+    }
+
+    let (cluster, released) = (Cluster::with_replicas(&NODES), Arc::new(Released::default()));
+    cluster.nodes[&3].set_observer(released.clone());
+    let member = cluster.partition(3).member();
+    let record = renew(&cluster.nodes[&1].image(), GROUP, member, Renewal::Replica { node: 3 });
+    cluster.commit(record);
+    cluster.run_until(|| !released.0.lock().is_empty());
+    assert_eq!(*released.0.lock(), [member]);
 }
