@@ -109,6 +109,12 @@ class StructureTest(unittest.TestCase):
     def test_views_decide_without_io(self) -> None:
         self.assertEqual(set(dependency_chains("weir-view")), {"weir-model"})
 
+    def test_table_structures_need_no_node_and_serve_only_tables(self) -> None:
+        crate = "weir-table-structures"
+        self.assertEqual(set(dependency_chains(crate)), {"weir-model", "weir-storage"})
+        users = {name for name, package in packages().items() if any(it["name"] == crate for it in package["dependencies"])}
+        self.assertEqual(users, {"weir-tables"})
+
     def test_no_crate_is_too_large(self) -> None:
         sizes = {name: sum(map(line_count, product_files(path / "src"))) for name, path in product_crates().items()}
         self.assertTrue(all(sizes.values()), sizes)

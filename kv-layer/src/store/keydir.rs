@@ -16,7 +16,7 @@ use model::SkipReason;
 use parking_lot::RwLock;
 use twox_hash::XxHash3_128;
 
-use super::LiveOffsets;
+use super::{HASH_LEN, LiveOffsets};
 use shard::Slots;
 
 /// Resizing a shard blocks only its own keys. A power of two, because hash bits select the shard.
@@ -38,9 +38,6 @@ pub(crate) struct KeyHash {
     high: u16,
     shard: u8,
 }
-
-/// The length of an encoded [`KeyHash`] in index entries.
-pub(crate) const HASH_LEN: usize = 11;
 
 impl KeyHash {
     pub(crate) fn shard(self) -> usize {

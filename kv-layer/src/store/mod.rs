@@ -1,7 +1,5 @@
 //! The data structures and formats that a table is made of. Nothing here knows the type `Table`.
 
-mod append_cache;
-mod batch_cache;
 mod batches;
 mod blob;
 mod column_settings;
@@ -12,7 +10,6 @@ mod idempotency;
 mod index_kind;
 mod keydir;
 mod layout;
-mod live_offsets;
 mod locks;
 mod memory;
 mod mutation;
@@ -21,17 +18,16 @@ mod predicate_reads;
 mod row;
 mod row_block;
 mod schema;
-mod segment_files;
 mod settings;
-mod sidecar;
 mod unique;
 mod view;
 mod write_queue;
 
-use model::Error;
+pub(crate) use table_structures::{
+    AppendCache, BatchCache, CacheOwner, DecompressedBatch, HASH_LEN, LastBatch, LiveOffsets, SegmentFiles,
+    check_free_space, checksum, decompress_records, finish_file, unavailable,
+};
 
-pub(crate) use append_cache::AppendCache;
-pub(crate) use batch_cache::{BatchCache, CacheOwner, DecompressedBatch, decompress_records};
 pub use batches::says_end;
 pub(crate) use batches::{
     READ_BYTES, Value, expiry_of, for_each_batch, for_each_key, parse_expiry, read_batches, read_log, read_stable,
@@ -48,10 +44,9 @@ pub(crate) use idempotency::{EpochLedger, Ledgers, WRITE_ID_HEADER};
 pub(crate) use index_kind::IndexKind;
 pub use keydir::SECRET_LEN;
 pub(crate) use keydir::key_list::{KEY_ENTRY_LEN, encode_key_entry};
-pub(crate) use keydir::{FileLocation, HASH_LEN, KeyHash, Keydir, Location, RecordKind, SHARDS};
+pub(crate) use keydir::{FileLocation, KeyHash, Keydir, Location, RecordKind, SHARDS};
 pub(crate) use layout::{KEY_FORMAT_SETTING, VALUE_FORMAT_SETTING, uses_schema};
 pub use layout::{Layout, check_change};
-pub(crate) use live_offsets::LiveOffsets;
 pub(crate) use locks::{Lock, RowLocks};
 pub use memory::Memory;
 pub(crate) use memory::{CacheHolder, CachePriority, EvictableCache, Reservation};
@@ -65,12 +60,10 @@ pub use row_block::RowBlock;
 pub(crate) use row_block::RowRef;
 pub(crate) use schema::{SchemaCodec, has_schema_header};
 pub use schema::{SchemaError, Schemas, ValueCheck};
-pub(crate) use segment_files::SegmentFiles;
 pub(crate) use settings::{
     INDEXES_SETTING, TTL_SETTING, indexes_of, needs_producer_checks, validates_produced_batches,
 };
 pub use settings::{check_list_indexes, check_partitions, check_settings};
-pub(crate) use sidecar::{LastBatch, check_free_space, checksum, finish_file};
 pub use unique::UniqueState;
 pub use unique::digests::UniqueValues;
 pub(crate) use unique::intent::{Intent, UniquenessClearance, ValuePosition, ValueQuery, ValueStatus, WriterPriority};
@@ -79,8 +72,3 @@ pub(crate) use view::is_view_state_key;
 pub use view::{VIEW_CHECKPOINT_KEY, VIEW_SETTING, check_view_change, is_view, view_is_read_only};
 pub use view::{VIEW_OWNER_SETTINGS, redact_view_reason};
 pub(crate) use write_queue::{Batching, CancelGuard, QueuedWrites, WriteQueue, count_fitting_in_batch};
-
-/// Converts a disk or log error into the error that clients see.
-pub(crate) fn unavailable(error: impl std::fmt::Display) -> Error {
-    Error::Unavailable(error.to_string())
-}

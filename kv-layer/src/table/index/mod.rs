@@ -4,7 +4,6 @@
 //! reads the old row: its entries become stale and are swept later. A stale entry costs a lookup, but a missing entry
 //! would lose a row, so the keydir and the entries are updated together, under the indexes' lock.
 
-mod blocks;
 pub(super) mod duplicates;
 mod eviction;
 pub(super) mod key_order;
@@ -24,13 +23,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use bytes::Bytes;
 use model::{Error, Found, KeyFormat, Picker, Result, encode};
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
+use table_structures::{Blocks, Run};
 use tokio::sync::watch;
 
 use super::Table;
 use crate::runtime::spawn_error;
 use crate::store::{HASH_LEN, IndexKind, KeyHash, Keydir, Row, SchemaCodec, all_forms, has_schema_header, indexes_of};
-use blocks::Blocks;
-use blocks::run::Run;
 use saved::SavedIndexes;
 use text::TextIndexes;
 

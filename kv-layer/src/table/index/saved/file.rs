@@ -13,11 +13,10 @@ use std::sync::Arc;
 use bytes::Buf;
 use storage::disk::{DiskFile, read_exact_at};
 use storage::log::{ENTRIES, LogFiles, NewFile};
+use table_structures::{Blocks, MAX_CHUNK_OVERSHOOT_BYTES};
 
 use crate::store::{LastBatch, checksum, unavailable};
 use crate::table::Table;
-use crate::table::index::blocks::Blocks;
-use crate::table::index::blocks::encoding::MAX_CHUNK_OVERSHOOT_BYTES;
 
 const MAGIC: &[u8; 8] = b"weirent2";
 const CHECKPOINT_LEN: usize = 16 + 8 + LastBatch::LEN;

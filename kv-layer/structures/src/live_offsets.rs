@@ -2,7 +2,7 @@
 
 /// A set of offsets: a bitmap for the newest, where most rows are, and a list for older ones.
 #[derive(Debug)]
-pub(crate) struct LiveOffsets {
+pub struct LiveOffsets {
     /// The offsets below `base`, in descending order after [`LiveOffsets::sorted`].
     older: Vec<i64>,
     base: i64,
@@ -13,7 +13,7 @@ pub(crate) struct LiveOffsets {
 
 impl LiveOffsets {
     /// An empty set for about `rows` offsets, few of which are at or above `end`.
-    pub(crate) fn new(rows: usize, end: i64) -> Self {
+    pub fn new(rows: usize, end: i64) -> Self {
         let base = (end - 64 * rows as i64).max(0);
         LiveOffsets {
             older: Vec::new(),
@@ -24,7 +24,7 @@ impl LiveOffsets {
     }
 
     #[inline]
-    pub(crate) fn insert(&mut self, offset: i64) {
+    pub fn insert(&mut self, offset: i64) {
         let Ok(bit) = usize::try_from(offset - self.base) else {
             return self.older.push(offset);
         };
@@ -35,7 +35,7 @@ impl LiveOffsets {
     }
 
     /// Prepares the set for iteration. Call it after the last insertion.
-    pub(crate) fn sorted(mut self) -> Self {
+    pub fn sorted(mut self) -> Self {
         self.older.sort_unstable_by(|one, other| other.cmp(one));
         self
     }

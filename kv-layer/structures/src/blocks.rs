@@ -3,8 +3,8 @@
 //! Invariant: a block's entries sort between its own start key and the next block's. The first block always exists,
 //! with an empty start key.
 
-pub(super) mod encoding;
-pub(super) mod run;
+pub(crate) mod encoding;
+pub(crate) mod run;
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -19,7 +19,7 @@ const OFFSET_LEN: usize = 6;
 const LENGTH_PREFIX_BYTES: usize = 2;
 
 /// The entries of one index, each with the offset of its record.
-pub(super) struct Blocks {
+pub struct Blocks {
     blocks: BTreeMap<Box<[u8]>, Block>,
     len: usize,
     /// The approximate memory usage in bytes.
@@ -51,14 +51,14 @@ impl Default for Blocks {
 
 impl Blocks {
     /// Adds an entry, or raises the offset of an existing one. Returns whether the entry is new.
-    pub(super) fn put(&mut self, entry: &[u8], offset: i64) -> bool {
+    pub fn put(&mut self, entry: &[u8], offset: i64) -> bool {
         let before = self.len;
         self.put_sorted([(entry, offset)]);
         self.len > before
     }
 
     /// Like [`Blocks::put`] for ascending entries. Those of one block share its lookup and one pass over it.
-    pub(super) fn put_sorted<'e>(&mut self, entries: impl IntoIterator<Item = (&'e [u8], i64)>) {
+    pub fn put_sorted<'e>(&mut self, entries: impl IntoIterator<Item = (&'e [u8], i64)>) {
         let mut entries = entries.into_iter().peekable();
         while let Some((first, offset)) = entries.next() {
             let next_block = |_| self.blocks.range::<[u8], _>((Excluded(first), Unbounded)).next();
@@ -84,12 +84,13 @@ impl Blocks {
 
     /// Schedules `count` more entries for sweeping. Sweeping two entries for each one that is added or becomes stale
     /// keeps half of all entries live.
-    pub(super) fn add_sweep_debt(&mut self, count: usize) {
+    #[inline]
+    pub fn add_sweep_debt(&mut self, count: usize) {
         self.sweep_debt += count;
     }
 
     /// Visits the entries in `from..end` until `visit` returns `false`.
-    pub(super) fn scan(&self, from: &[u8], end: &[u8], mut visit: impl FnMut(&[u8], i64) -> bool) {
+    pub fn scan(&self, from: &[u8], end: &[u8], mut visit: impl FnMut(&[u8], i64) -> bool) {
         if from >= end {
             return;
         }
@@ -105,7 +106,7 @@ impl Blocks {
     }
 
     /// Like [`Blocks::scan`], in descending order.
-    pub(super) fn scan_back(&self, from: &[u8], end: &[u8], mut visit: impl FnMut(&[u8], i64) -> bool) {
+    pub fn scan_back(&self, from: &[u8], end: &[u8], mut visit: impl FnMut(&[u8], i64) -> bool) {
         if from >= end {
             return;
         }
@@ -123,7 +124,7 @@ impl Blocks {
     }
 
     /// Drops stale entries, cycling through the blocks as far as the sweep debt allows. The rest is carried over.
-    pub(super) fn sweep_stale_entries(&mut self, is_live: impl Fn(&[u8], i64) -> bool) {
+    pub fn sweep_stale_entries(&mut self, is_live: impl Fn(&[u8], i64) -> bool) {
         let mut checked = 0;
         while checked < MAX_ENTRIES_PER_SWEEP {
             let next = self.blocks.range::<[u8], _>((Included(&*self.next), Unbounded)).next();
@@ -156,21 +157,29 @@ impl Blocks {
     }
 
     /// The approximate memory usage in bytes.
-    pub(super) fn size(&self) -> usize {
+    #[inline]
+    pub fn size(&self) -> usize {
         self.size
     }
 
     /// The number of entries, including stale ones.
-    pub(super) fn len(&self) -> usize {
+    #[inline]
+    pub fn len(&self) -> usize {
         self.len
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
     }
 }
 
 impl Block {
+    #[inline]
     fn size(&self) -> usize {
         self.bytes.capacity() + BLOCK_OVERHEAD
     }
 
+    #[inline]
     fn entries(&self) -> impl Iterator<Item = (&[u8], i64)> {
         decode_entries(&self.bytes)
     }
@@ -244,6 +253,7 @@ impl Block {
     }
 }
 
+#[inline]
 fn decode_entries(mut rest: &[u8]) -> impl Iterator<Item = (&[u8], i64)> {
     std::iter::from_fn(move || {
         let (length, more) = rest.split_first_chunk::<LENGTH_PREFIX_BYTES>()?;
@@ -255,11 +265,13 @@ fn decode_entries(mut rest: &[u8]) -> impl Iterator<Item = (&[u8], i64)> {
 }
 
 /// Offsets have 48 bits here, as in the keydir.
+#[inline]
 fn write_offset(offset: i64) -> [u8; OFFSET_LEN] {
     let [_, _, bytes @ ..] = offset.to_be_bytes();
     bytes
 }
 
+#[inline]
 fn read_offset(bytes: &[u8; OFFSET_LEN]) -> i64 {
     let [a, b, c, d, e, f] = *bytes;
     i64::from_be_bytes([0, 0, a, b, c, d, e, f])

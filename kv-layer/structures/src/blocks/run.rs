@@ -4,7 +4,7 @@ use super::{Block, LENGTH_PREFIX_BYTES, OFFSET_LEN, decode_entries};
 
 /// Index entries in the order in which they were found.
 #[derive(Default)]
-pub(crate) struct Run {
+pub struct Run {
     entries: Block,
     keys: Vec<SortKey>,
 }
@@ -17,10 +17,10 @@ struct SortKey {
 }
 
 /// Consecutive entries of a sorted run.
-pub(crate) struct Chunk(Vec<u8>);
+pub struct Chunk(Vec<u8>);
 
 impl Run {
-    pub(crate) fn push(&mut self, entry: &[u8], offset: i64) {
+    pub fn push(&mut self, entry: &[u8], offset: i64) {
         let (mut prefix, start) = ([0; 16], self.entries.bytes.len());
         let len = entry.len().min(prefix.len());
         prefix[..len].copy_from_slice(&entry[..len]);
@@ -30,12 +30,13 @@ impl Run {
     }
 
     /// The memory in use, in bytes.
-    pub(crate) fn size(&self) -> usize {
+    #[inline]
+    pub fn size(&self) -> usize {
         self.entries.bytes.len() + size_of_val(&self.keys[..])
     }
 
     /// Returns the entries in order, `len` at a time. Copying them overlaps their cache misses, outside of any lock.
-    pub(crate) fn sorted_chunks(&mut self, len: usize) -> impl Iterator<Item = Chunk> {
+    pub fn sorted_chunks(&mut self, len: usize) -> impl Iterator<Item = Chunk> {
         let bytes = &self.entries.bytes[..];
         let prefix = |key: &SortKey| u128::from_be_bytes(key.prefix);
         let entry = |key: &SortKey| &bytes[key.start as usize + LENGTH_PREFIX_BYTES..key.end as usize - OFFSET_LEN];
@@ -51,7 +52,8 @@ impl Run {
 }
 
 impl Chunk {
-    pub(crate) fn entries(&self) -> impl Iterator<Item = (&[u8], i64)> {
+    #[inline]
+    pub fn entries(&self) -> impl Iterator<Item = (&[u8], i64)> {
         decode_entries(&self.0)
     }
 }

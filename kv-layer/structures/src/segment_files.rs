@@ -8,27 +8,29 @@ use std::sync::Arc;
 use arc_swap::{ArcSwap, Guard};
 use storage::disk::DiskFile;
 
-pub(crate) type FileList = Vec<Option<Arc<dyn DiskFile>>>;
+pub type FileList = Vec<Option<Arc<dyn DiskFile>>>;
 
 /// The segment files of one log.
 #[derive(Default)]
-pub(crate) struct SegmentFiles {
+pub struct SegmentFiles {
     list: ArcSwap<FileList>,
 }
 
 impl SegmentFiles {
     /// A snapshot of the list.
-    pub(crate) fn load(&self) -> Guard<Arc<FileList>> {
+    #[inline]
+    pub fn load(&self) -> Guard<Arc<FileList>> {
         self.list.load()
     }
 
     /// Whether nothing has changed since this list was loaded.
-    pub(crate) fn is_current_snapshot(&self, list: &Arc<FileList>) -> bool {
+    #[inline]
+    pub fn is_current_snapshot(&self, list: &Arc<FileList>) -> bool {
         Arc::ptr_eq(&self.list.load(), list)
     }
 
     /// Returns or assigns a file's number. `None` if all are in use. The caller must hold `Table::applying`.
-    pub(crate) fn get_or_assign_number(&self, file: &Arc<dyn DiskFile>) -> Option<u16> {
+    pub fn get_or_assign_number(&self, file: &Arc<dyn DiskFile>) -> Option<u16> {
         let list = self.list.load();
         if let Some(number) = find_file_number(&list, file) {
             return Some(number);
@@ -43,13 +45,13 @@ impl SegmentFiles {
     }
 
     /// The numbers assigned to these files.
-    pub(crate) fn numbers_of<'a>(&self, files: impl Iterator<Item = &'a Arc<dyn DiskFile>>) -> Vec<u16> {
+    pub fn numbers_of<'a>(&self, files: impl Iterator<Item = &'a Arc<dyn DiskFile>>) -> Vec<u16> {
         let list = self.list.load();
         files.filter_map(|file| find_file_number(&list, file)).collect()
     }
 
     /// Frees numbers that the keydir no longer refers to. The caller must hold `Table::applying`.
-    pub(crate) fn remove(&self, numbers: &[u16]) {
+    pub fn remove(&self, numbers: &[u16]) {
         let mut list = FileList::clone(&self.list.load());
         for number in numbers {
             list[usize::from(*number)] = None;

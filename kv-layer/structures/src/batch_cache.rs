@@ -14,18 +14,18 @@ use storage::compression::decompress;
 use storage::disk::DiskFile;
 use storage::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords};
 
-use super::unavailable;
+use crate::unavailable;
 
 /// The memory overhead of an entry, excluding its records.
 const ENTRY_OVERHEAD_BYTES: usize = 256;
 
 /// Identifies a table in the cache.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct CacheOwner(u64);
+pub struct CacheOwner(u64);
 
 /// A cache with second-chance (CLOCK) eviction. A hit takes only a read lock.
 #[derive(Default)]
-pub(crate) struct BatchCache {
+pub struct BatchCache {
     entries: RwLock<Entries>,
     bytes: AtomicUsize,
     owners: AtomicU64,
@@ -40,7 +40,7 @@ struct Entries {
 }
 
 /// The records of one batch, with an index by offset.
-pub(crate) struct DecompressedBatch {
+pub struct DecompressedBatch {
     file: Weak<dyn DiskFile>,
     header: BatchHeader,
     records: Box<[u8]>,
@@ -50,22 +50,19 @@ pub(crate) struct DecompressedBatch {
 }
 
 impl BatchCache {
-    pub(crate) fn new_owner(&self) -> CacheOwner {
+    pub fn new_owner(&self) -> CacheOwner {
         CacheOwner(self.owners.fetch_add(1, Ordering::Relaxed))
     }
 
     /// The memory that the entries take.
-    pub(crate) fn bytes(&self) -> usize {
+    #[inline]
+    pub fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 
     /// The batch of `file` whose offsets include `offset`.
-    pub(crate) fn get(
-        &self,
-        owner: CacheOwner,
-        file: &Arc<dyn DiskFile>,
-        offset: i64,
-    ) -> Option<Arc<DecompressedBatch>> {
+    #[inline]
+    pub fn get(&self, owner: CacheOwner, file: &Arc<dyn DiskFile>, offset: i64) -> Option<Arc<DecompressedBatch>> {
         let entries = self.entries.read();
         let (_, batch) = entries.batches.range((owner, offset)..(owner, i64::MAX)).next()?;
         if batch.header.base_offset > offset || !std::ptr::addr_eq(batch.file.as_ptr(), Arc::as_ptr(file)) {
@@ -76,7 +73,7 @@ impl BatchCache {
     }
 
     /// Adds a batch, after evicting others to stay within `capacity` bytes. A larger batch becomes the only entry.
-    pub(crate) fn insert(&self, owner: CacheOwner, batch: Arc<DecompressedBatch>, capacity: usize) {
+    pub fn insert(&self, owner: CacheOwner, batch: Arc<DecompressedBatch>, capacity: usize) {
         self.shrink_to(capacity.saturating_sub(batch.size()));
         let (mut entries, key) = (self.entries.write(), (owner, batch.header.last_offset()));
         self.bytes.fetch_add(batch.size(), Ordering::Relaxed);
@@ -87,7 +84,7 @@ impl BatchCache {
     }
 
     /// Evicts batches until the rest take at most `capacity` bytes.
-    pub(crate) fn shrink_to(&self, capacity: usize) {
+    pub fn shrink_to(&self, capacity: usize) {
         if self.bytes() <= capacity {
             return;
         }
@@ -104,7 +101,7 @@ impl BatchCache {
     }
 
     /// Frees the batches of a table that end within `offsets`.
-    pub(crate) fn remove(&self, owner: CacheOwner, offsets: Range<i64>) {
+    pub fn remove(&self, owner: CacheOwner, offsets: Range<i64>) {
         let keys = (owner, offsets.start)..(owner, offsets.end);
         if self.entries.read().batches.range(keys.clone()).next().is_none() {
             return;
@@ -124,7 +121,7 @@ impl BatchCache {
 
 impl DecompressedBatch {
     /// Decompresses a batch that was read from `file`.
-    pub(crate) fn new(file: &Arc<dyn DiskFile>, header: &BatchHeader, batch: &[u8], max_bytes: usize) -> Result<Self> {
+    pub fn new(file: &Arc<dyn DiskFile>, header: &BatchHeader, batch: &[u8], max_bytes: usize) -> Result<Self> {
         let records = decompress_records(header, batch, max_bytes.min(u32::MAX as usize))?;
         let index = KeyedRecords::new(header, &records).map(|record| {
             let record = record.map_err(unavailable)?;
@@ -140,7 +137,8 @@ impl DecompressedBatch {
     }
 
     /// The bytes of the record at `offset`, unless compaction has removed it.
-    pub(crate) fn record(&self, offset: i64) -> Option<&[u8]> {
+    #[inline]
+    pub fn record(&self, offset: i64) -> Option<&[u8]> {
         let delta = i32::try_from(offset - self.header.base_offset).ok()?;
         let found = match self.index.get(usize::try_from(delta).ok()?) {
             // If the batch has no offset gaps, a record's offset delta is its position in `index`.
@@ -158,7 +156,7 @@ impl DecompressedBatch {
 }
 
 /// The records of a compressed batch.
-pub(crate) fn decompress_records(header: &BatchHeader, batch: &[u8], max_bytes: usize) -> Result<Vec<u8>> {
+pub fn decompress_records(header: &BatchHeader, batch: &[u8], max_bytes: usize) -> Result<Vec<u8>> {
     // A batch that compaction has emptied may not even have an empty stream.
     if header.record_count == 0 {
         return Ok(Vec::new());

@@ -3,17 +3,17 @@
 use std::ops::Bound::{Included, Unbounded};
 
 use super::{BLOCK_BYTES, Block, Blocks, LENGTH_PREFIX_BYTES, OFFSET_LEN};
-use crate::store::HASH_LEN;
+use crate::HASH_LEN;
 
 /// The target size of a loaded block, which leaves space for insertions.
 const TARGET_BLOCK_BYTES: usize = BLOCK_BYTES * 3 / 4;
 /// The maximum number of bytes by which a chunk exceeds the requested size.
-pub(crate) const MAX_CHUNK_OVERSHOOT_BYTES: usize = BLOCK_BYTES + LENGTH_PREFIX_BYTES + u16::MAX as usize + OFFSET_LEN;
+pub const MAX_CHUNK_OVERSHOOT_BYTES: usize = BLOCK_BYTES + LENGTH_PREFIX_BYTES + u16::MAX as usize + OFFSET_LEN;
 
 impl Blocks {
     /// Returns about `max_bytes` of entries from the block `from` on, and the start key of the next block. Successive
     /// calls return each entry that exists throughout exactly once, in order. Other entries may or may not be included.
-    pub(crate) fn encode_chunk(&self, from: &[u8], max_bytes: usize) -> (Vec<u8>, Option<Box<[u8]>>) {
+    pub fn encode_chunk(&self, from: &[u8], max_bytes: usize) -> (Vec<u8>, Option<Box<[u8]>>) {
         let mut bytes = Vec::new();
         for (start, block) in self.blocks.range::<[u8], _>((Included(from), Unbounded)) {
             if bytes.len() >= max_bytes {
@@ -25,7 +25,7 @@ impl Blocks {
     }
 
     /// Appends a chunk after all existing entries. Returns `false` if it is malformed or out of order.
-    pub(crate) fn append_chunk(&mut self, mut bytes: &[u8]) -> bool {
+    pub fn append_chunk(&mut self, mut bytes: &[u8]) -> bool {
         while let Some((block, rest)) = Block::parse(bytes) {
             let last = self.blocks.last_key_value().and_then(|(_, last)| last.entries().last());
             let Some((first, _)) = block.entries().next() else {
