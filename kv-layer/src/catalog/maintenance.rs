@@ -1,6 +1,7 @@
 //! Periodic maintenance of the open tables, and the work at a clean shutdown.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use node::Partition;
@@ -8,7 +9,8 @@ use node::Partition;
 use super::Tables;
 use super::unique::REOPEN_BACKOFF;
 use crate::store::{CachePriority, TTL_SETTING};
-use crate::table::Table;
+use crate::table::{Table, TableHandle};
+use crate::write::LoadingGate;
 
 /// The time limit for deleting one table's expired rows, so that other tables are not starved.
 const EXPIRY_BUDGET: Duration = Duration::from_millis(300);
@@ -28,6 +30,7 @@ impl Tables {
     /// saves indexes that have changed enough. Call it about once a second.
     pub fn housekeep(&self) {
         self.memory.make_room(0, CachePriority::Required);
+        self.close_trimmed_tables();
         self.open_ttl_tables();
         self.recount_unloaded_offsets();
         self.step_tables_within_budget(KEY_LIST_BUDGET, Table::sync_write_times_step);
@@ -39,6 +42,28 @@ impl Tables {
             table.is_saving_new_index() && table.save_index_step(false)
         });
         self.step_tables_within_budget(KEY_LIST_BUDGET, Table::full_save_step);
+    }
+
+    /// Closes the tables that may have rows below the log start offset, so that they are loaded again. Records are deleted
+    /// only while a topic is not a table, but a lagging replica or a mirror can learn of that later.
+    fn close_trimmed_tables(&self) {
+        let is_trimmed = |handle: &TableHandle| handle.start_offset < handle.partition.reader().start_offset();
+        if !self.opened.read().values().any(is_trimmed) {
+            return;
+        }
+        self.opened.write().retain(|_, handle| {
+            let Some(table) = handle.loaded().filter(|table| is_trimmed(handle) && table.is_open()) else {
+                return true;
+            };
+            // A retired table admits producers unchecked, so replace its gate in the same step.
+            let no_writes = table.gate.lock();
+            let gate = LoadingGate::new(&self.node, table.participant.as_ref());
+            table.partition.set_gate(Some(Arc::new(gate)));
+            table.is_retired.store(true, Ordering::Release);
+            drop(no_writes);
+            handle.keep_or_retire(false)
+        });
+        self.caches.release_retired_tables();
     }
 
     fn maintain_tables(&self) {

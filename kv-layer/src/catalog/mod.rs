@@ -64,7 +64,7 @@ pub struct Tables {
     failures: Arc<LoadFailures>,
     /// The total number of offsets in the tables that are not loaded, which is an upper bound on their number of keys.
     unloaded_offsets: AtomicUsize,
-    secret: Arc<OnceLock<[u8; SECRET_LEN]>>,
+    pub(crate) secret: Arc<OnceLock<[u8; SECRET_LEN]>>,
     /// Coordinates multi-partition transactions on a single node. Created on first use.
     coordinator: tokio::sync::Mutex<Option<Arc<LocalCoordinator>>>,
     in_flight: Arc<Mutex<InFlight>>,
@@ -265,7 +265,7 @@ impl Tables {
         {
             return Ok(handle.table.clone());
         }
-        if image.topic_by_id(partition.id.topic_id).is_none() {
+        if image.partition(partition.id).is_none() {
             return Err(Error::Elsewhere(format!("{partition} is being created or deleted")));
         }
         if let Some(handle) = opened.remove(&partition.id) {
@@ -300,8 +300,11 @@ impl Tables {
             indexes: Arc::new(Mutex::new(setup.indexes.clone())),
             table: table.clone(),
             started: Instant::now(),
+            start_offset: partition.reader().start_offset(),
             needs_no_leader: Arc::default(),
+            is_retired: Arc::default(),
         };
+        let is_retired = handle.is_retired.clone();
         let (needs_no_leader, indexes) = (handle.needs_no_leader.clone(), handle.indexes.clone());
         let (others, worker) = (Arc::downgrade(&self.opened), self.worker.clone());
         let is_checked = validates_produced_batches(image, &partition.topic);
@@ -317,10 +320,19 @@ impl Tables {
         block_producers();
         let open = async move {
             setup.secret = *secret.get_or_init(|| load_secret(&node));
-            let opened = open_partition_table(&node, &partition, setup, participant, &needs_no_leader).await;
-            failures.record_result(&partition, &opened);
+            let opened =
+                open_partition_table(&node, &partition, setup, participant, &needs_no_leader, &is_retired).await;
             {
                 let indexes = indexes.lock();
+                if is_retired.load(Ordering::Acquire) {
+                    // The partition's gate and participant may already serve a successor.
+                    if let Ok(table) = &opened {
+                        table.is_retired.store(true, Ordering::Release);
+                    }
+                    sender.send_replace(Some(opened));
+                    return;
+                }
+                failures.record_result(&partition, &opened);
                 match &opened {
                     // Another gate may have been installed meanwhile. Replace it: the table makes the same checks.
                     Ok(table) => {
@@ -356,8 +368,8 @@ impl Tables {
 impl TopicObserver for Tables {
     fn opened(&self, partition: &Arc<Partition>) {
         let image = self.node.image().clone();
-        // A new topic is not published yet, so its name may still have a deleted topic's settings. `configured` follows.
-        if image.topic_by_id(partition.id.topic_id).is_none() {
+        // A new partition is not published yet, so the image may still have a former table's layout. `configured` follows.
+        if image.partition(partition.id).is_none() {
             return;
         }
         if self.is_clustered() && is_table(&image, &partition.topic) {
@@ -399,7 +411,8 @@ impl TopicObserver for Tables {
             let topic = &handle.partition.topic;
             let settings = image.overrides(ResourceType::Topic, topic);
             // Usually the change is to another topic.
-            if handle.settings == *settings {
+            let partitions = image.topic(topic).map(|it| it.partitions.len() as i32);
+            if handle.settings == *settings && partitions == Some(handle.layout.partitions) {
                 return true;
             }
             if handle.settings.get(model::columns::SETTING) != settings.get(model::columns::SETTING)
@@ -468,6 +481,7 @@ async fn open_partition_table(
     setup: Setup,
     participant: Option<Arc<Participant>>,
     needs_no_leader: &Notify,
+    is_retired: &AtomicBool,
 ) -> Result<Arc<Table>> {
     if !leaderless::wait_until_openable(partition, needs_no_leader).await {
         return Err(match partition.out_of_service() {
@@ -475,6 +489,9 @@ async fn open_partition_table(
             None if partition.has_company() => crate::table::replica_removed_error(partition),
             None => Error::Unavailable(format!("{partition}: the partition was removed")),
         });
+    }
+    if is_retired.load(Ordering::Acquire) {
+        return Err(Error::Elsewhere(format!("{partition} was closed while loading: retry")));
     }
     Table::open_with_participant(node, partition, setup, participant).await
 }

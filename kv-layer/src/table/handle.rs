@@ -1,6 +1,7 @@
 //! A handle to a table that is loading or has loaded.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use model::unavailable::RAISE_LIMIT;
@@ -25,6 +26,10 @@ pub(crate) struct TableHandle {
     /// The topic's indexes. After a change, update the open table before releasing this lock.
     pub(crate) indexes: Arc<Mutex<Vec<Index>>>,
     pub(crate) started: Instant,
+    /// The log start offset before the load.
+    pub(crate) start_offset: i64,
+    /// Tells the loading task to retire its table. Set under the lock of `indexes`.
+    pub(crate) is_retired: Arc<AtomicBool>,
     /// Tells the loading task not to wait for a leader.
     pub(crate) needs_no_leader: Arc<Notify>,
     pub(crate) table: OpeningTable,
@@ -50,8 +55,12 @@ impl TableHandle {
 
     /// Retires the table if `keep` is false, so that remaining references cannot write to it. Returns `keep`.
     pub(crate) fn keep_or_retire(&self, keep: bool) -> bool {
-        if !keep && let Some(Ok(table)) = &*self.table.borrow() {
-            table.retire();
+        if !keep {
+            let _indexes = self.indexes.lock();
+            self.is_retired.store(true, Ordering::Release);
+            if let Some(table) = self.loaded() {
+                table.retire();
+            }
         }
         keep
     }

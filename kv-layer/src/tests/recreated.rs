@@ -1,4 +1,4 @@
-//! A table that is deleted, and created again under the same name.
+//! A table that is deleted or disabled, and then returns under the same name.
 
 use std::sync::Arc;
 
@@ -13,6 +13,8 @@ use storage::disk::simulated::CrashOptions;
 use uuid::Uuid;
 
 use super::fixture::{STRICT, TOPIC, TestClock, TestEnv, compact, wait};
+use crate::store::SECRET_LEN;
+use crate::table::await_open;
 use crate::{OnlyIf, Outcome, Tables, Topic, Values, Write};
 
 fn write(env: &TestEnv, only_if: OnlyIf) -> Outcome {
@@ -27,7 +29,22 @@ fn write(env: &TestEnv, only_if: OnlyIf) -> Outcome {
 
 fn delete(env: &TestEnv) {
     let topic_id = env.table.partition.id.topic_id;
-    let records = vec![Record::RemoveTopic(RemoveTopicRecord { topic_id })];
+    commit(env, vec![Record::RemoveTopic(RemoveTopicRecord { topic_id })]);
+}
+
+fn with_catalog(topic: &str) -> (TestEnv, Arc<Tables>) {
+    let env = TestEnv::start_indexed(&SimulatedDisk::new(1), &Arc::default(), topic, &[]);
+    let config = NodeConfig::new(Settings::default()).unwrap();
+    let tables = Arc::new(Tables::new(env.node.clone(), &config));
+    env.node.set_observer(tables.clone());
+    (env, tables)
+}
+
+fn set_enabled(topic: &str, is_enabled: bool) -> Record {
+    Record::config(ResourceType::Topic, topic, "kv.enable", Some(&is_enabled.to_string()))
+}
+
+fn commit(env: &TestEnv, records: Vec<Record>) {
     env.node.propose(|_| Decision { records, response: () }).unwrap();
     while env.node.go_on() {}
 }
@@ -107,4 +124,47 @@ fn table_recreated_in_one_metadata_batch_gets_its_own_layout() {
         unopened.open(&partition, &before).is_err(),
         "the image has the deleted table"
     );
+}
+
+#[test]
+fn table_that_gains_partitions_in_one_metadata_batch_gets_the_new_layout() {
+    let (env, tables) = with_catalog(STRICT);
+    let added = Record::Partition(Partition::created(&[1], &[1]).record(env.table.partition.id.topic_id, 1));
+    commit(&env, vec![set_enabled(STRICT, false), added, set_enabled(STRICT, true)]);
+    let counts = Vec::from_iter(tables.opened.read().values().map(|it| it.layout.partitions));
+    assert_eq!(counts, [2, 2]);
+}
+
+#[test]
+fn table_forgets_rows_below_a_new_log_start() {
+    let (env, tables) = with_catalog(TOPIC);
+    env.write_number(1, Some(1));
+    env.write_number(2, Some(2));
+    while env.node.go_on() {}
+    let partition = &env.table.partition;
+    let load = || crate::block_on(tables.load_partition(partition)).unwrap();
+    let before = load();
+    assert_eq!(before.keydir.len(), 2);
+
+    env.node.delete_records(&[(partition.clone(), 1)]).remove(0).unwrap();
+    tables.housekeep();
+    let after = load();
+    tables.housekeep();
+    assert_eq!((before.serves(), after.serves(), after.keydir.len()), (false, true, 1));
+}
+
+#[test]
+fn table_that_is_disabled_while_it_loads_never_serves() {
+    let (env, tables) = with_catalog(TOPIC);
+    let (partition, mut opening) = (&env.table.partition, None);
+    // The loading thread waits for the secret.
+    tables.secret.get_or_init(|| {
+        opening = tables.open(partition, &env.node.image()).ok();
+        commit(&env, vec![set_enabled(TOPIC, false)]);
+        commit(&env, vec![set_enabled(TOPIC, true)]);
+        [5; SECRET_LEN]
+    });
+    assert!(crate::block_on(await_open(opening.unwrap(), partition)).is_err());
+    assert!(tables.closed().is_empty());
+    assert!(crate::block_on(tables.load_partition(partition)).unwrap().serves());
 }

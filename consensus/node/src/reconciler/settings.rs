@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::Reconciler;
 use crate::config::{PartitionSettings, RemoteRules};
+use crate::metadata::decide::is_table;
 use crate::metadata::image::{Image, Overrides, ResourceType};
 use crate::metadata::topic_name::is_internal_topic;
 use crate::store::flush::Urgency;
@@ -34,15 +35,19 @@ impl Reconciler {
     }
 
     pub(super) fn apply_config_changes(&self, before: &Image, after: &Image) {
-        // A recreated topic's settings are new, even if they equal those of its predecessor.
-        let replaces = |name: &str, id| before.topic(name).is_some_and(|old| old.id != id);
-        let has_recreated = self.hosted.topics.load().iter().any(|it| replaces(&it.name, it.id));
-        if !has_recreated && before.is_configured_as(after) {
+        // Equal settings can hide that a topic was recreated, or that a table was disabled to add partitions.
+        let is_redefined = |name: &str| {
+            before.topic(name).zip(after.topic(name)).is_some_and(|(old, new)| {
+                old.id != new.id || (old.partitions.len() != new.partitions.len() && is_table(after, name))
+            })
+        };
+        let has_redefined = self.hosted.topics.load().iter().any(|it| is_redefined(&it.name));
+        if !has_redefined && before.is_configured_as(after) {
             return;
         }
         let all = self.broker_overrides(before) != self.broker_overrides(after);
         let kind = ResourceType::ClientMetrics;
-        let mut any = all || has_recreated || !before.resources(kind).eq(after.resources(kind));
+        let mut any = all || has_redefined || !before.resources(kind).eq(after.resources(kind));
         for topic in self.hosted.topics.load().iter() {
             let changed =
                 before.overrides(ResourceType::Topic, &topic.name) != after.overrides(ResourceType::Topic, &topic.name);
