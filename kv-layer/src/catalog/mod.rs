@@ -60,6 +60,8 @@ pub struct Tables {
     admin: TableAdmin,
     memory: Arc<Memory>,
     pub(crate) opened: Arc<RwLock<HashMap<GroupId, TableHandle>>>,
+    /// The image whose settings `opened` reflects. The node publishes it only afterwards.
+    configured: Mutex<Option<Arc<Image>>>,
     pub(crate) caches: PartitionCaches,
     failures: Arc<LoadFailures>,
     /// The total number of offsets in the tables that are not loaded, which is an upper bound on their number of keys.
@@ -103,6 +105,7 @@ impl Tables {
             node,
             memory: Arc::new(Memory::new(bound.and_then(|bytes| usize::try_from(bytes).ok()))),
             opened: Arc::default(),
+            configured: Mutex::default(),
             caches: PartitionCaches::default(),
             failures: Arc::default(),
             unloaded_offsets: AtomicUsize::new(0),
@@ -265,7 +268,11 @@ impl Tables {
         {
             return Ok(handle.table.clone());
         }
-        if image.partition(partition.id).is_none() {
+        // A table that opened with outdated settings would keep them until the next change.
+        let newer = self.configured.lock().clone().filter(|it| it.offset() > image.offset());
+        let was_table = is_table(image, &partition.topic);
+        let image = newer.as_deref().unwrap_or(image);
+        if image.partition(partition.id).is_none() || (was_table && !is_table(image, &partition.topic)) {
             return Err(Error::Elsewhere(format!("{partition} is being created or deleted")));
         }
         if let Some(handle) = opened.remove(&partition.id) {
@@ -406,6 +413,7 @@ impl TopicObserver for Tables {
         }
         self.failures.retain(|topic| is_table(image, topic));
         let mut opened = self.opened.write();
+        *self.configured.lock() = Some(Arc::new(image.clone()));
         let mut to_build = Vec::new();
         opened.retain(|_, handle| {
             let topic = &handle.partition.topic;

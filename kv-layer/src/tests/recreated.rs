@@ -168,3 +168,16 @@ fn table_that_is_disabled_while_it_loads_never_serves() {
     assert!(tables.closed().is_empty());
     assert!(crate::block_on(tables.load_partition(partition)).unwrap().serves());
 }
+
+#[test]
+fn request_with_an_outdated_image_opens_the_table_with_current_settings() {
+    let (env, tables) = with_catalog(TOPIC);
+    let (partition, outdated) = (&env.table.partition, Arc::clone(&env.node.image()));
+    commit(&env, vec![set_enabled(TOPIC, false)]);
+    assert!(tables.open(partition, &outdated).is_err());
+
+    let added = Record::Partition(Partition::created(&[1], &[1]).record(partition.id.topic_id, 1));
+    commit(&env, vec![added, set_enabled(TOPIC, true)]);
+    tables.open(partition, &outdated).unwrap();
+    assert_eq!(tables.opened.read()[&partition.id].layout.partitions, 2);
+}
