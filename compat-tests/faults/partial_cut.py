@@ -202,6 +202,9 @@ def a_revoked_permission_is_in_force(cluster: Cluster) -> None:
     expect("Kafka before the change", answers_kafka(cluster.stale), True)
     weir(cluster.bridge, "acl deny * read topic:users")
     expect("a read at the stale node", request(cluster.stale, "GET", "/kv/users/ana")[0], 503)
+    for path, code in {"/console/api/topics": 503, "/subjects": 500}.items():
+        found, body = request(cluster.stale, "GET", path)
+        expect(f"{path} at the stale node", (found, b"ACLs may be out of date" in body), (code, True))
     expect("Kafka at the stale node", answers_kafka(cluster.stale), False)
     expect("a read elsewhere", request(cluster.bridge, "GET", "/kv/users/ana")[0], 403)
     cluster.network.heal()

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use schemas::registry::{ApiError, Change, Code, Need, Permissions};
 use weir_network::audit::{Act, Audit, Ending, Kind};
 use weir_network::authentication::Caller;
-use weir_network::authorization::{Access, CLUSTER, Operation, ResourceType};
+use weir_network::authorization::{Access, CLUSTER, Operation, ResourceType, STALE_ACLS};
 
 use super::TOPIC;
 
@@ -20,6 +20,15 @@ pub(super) struct RequestAuthorizer {
 impl RequestAuthorizer {
     pub(super) fn new(access: Arc<Access>, audit: Arc<Audit>, caller: Option<Caller>) -> Self {
         RequestAuthorizer { access, audit, caller }
+    }
+
+    /// A node with stale ACLs denies everything, but the client should retry instead of giving up.
+    pub(super) fn check_acls_current(&self) -> Result<(), ApiError> {
+        let is_stale = |caller: &Caller| self.access.is_on() && self.access.is_stale_for(caller.info());
+        match self.caller.as_ref().is_some_and(is_stale) {
+            true => Err(Code::StoreFailed.because(STALE_ACLS)),
+            false => Ok(()),
+        }
     }
 
     /// Records a change in the audit log.

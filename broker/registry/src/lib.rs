@@ -217,6 +217,7 @@ impl Registry {
         cache: &RegistryCache,
         authorizer: &Arc<RequestAuthorizer>,
     ) -> Result<Decision, ApiError> {
+        authorizer.check_acls_current()?;
         let (this, request, state, authorizer) =
             (self.clone(), request.clone(), cache.state.clone(), authorizer.clone());
         let work = move || match this.topic.has_no_legacy_readers() {

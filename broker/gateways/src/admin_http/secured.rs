@@ -20,6 +20,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::net::{TcpListener, TcpStream};
 use weir_network::authentication::{Authenticator, ConnectionRejected, IncomingConnection, Port};
+use weir_network::authorization::STALE_ACLS;
 use weir_network::connection::ConnectionInfo;
 use weir_network::connection::stream::Stream;
 
@@ -99,6 +100,9 @@ async fn handle_request(
             // An unauthorized probe still gets the bare status, so it is not audited as a denial.
             Some(caller) => match authorizer.of_cluster(&caller, !is_probe) {
                 Ok(()) => return router.call(request).await,
+                Err(_) if authorizer.has_stale_acls_for(&caller) => {
+                    (StatusCode::SERVICE_UNAVAILABLE, format!("{STALE_ACLS}\n")).into_response()
+                }
                 Err(denied) => (StatusCode::FORBIDDEN, format!("{denied}\n")).into_response(),
             },
         },

@@ -12,7 +12,7 @@ use node::metadata::image::{ResourceType as Configured, Topic};
 use security::quota::Kind;
 use serde_json::Value;
 use weir_network::authentication::Caller;
-use weir_network::authorization::{CLUSTER, Operation, ResourceType};
+use weir_network::authorization::{CLUSTER, Operation, ResourceType, STALE_ACLS};
 use weir_network::quotas::Client;
 
 use super::Console;
@@ -34,6 +34,10 @@ pub(super) struct ConsoleRequest {
 
 impl ConsoleRequest {
     pub(super) async fn begin(console: Arc<Console>, caller: Caller) -> Result<Self, ConsoleError> {
+        let access = console.context.access();
+        if access.is_on() && access.is_stale_for(caller.info()) {
+            return Err(ConsoleError::unavailable(STALE_ACLS));
+        }
         Ok(ConsoleRequest {
             client: console.acquire_client().await?,
             quota: console.context.quotas().of(caller.info().identity(), CLIENT_ID),

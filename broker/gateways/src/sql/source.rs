@@ -22,6 +22,7 @@ use tables::{Route, Schemas};
 use tokio::runtime::Handle;
 use tokio::sync::OnceCell;
 use weir_network::authentication::Caller;
+use weir_network::authorization::STALE_ACLS;
 use weir_network::connection::Control;
 use weir_network::internal_client::InternalClient;
 use weir_network::quotas::ByteThrottle;
@@ -149,7 +150,7 @@ impl Source for CallerCatalog {
             throttle.pay(self.caller.info().identity(), "postgres", control).await;
         }
         match self.caller.holds() {
-            true => Ok(()),
+            true => check_acls_current(&self.catalog.service.authorizer, &self.caller),
             false => Err(Fault::Protocol.because("the login has expired (connections.max.reauth.ms): reconnect")),
         }
     }
@@ -165,6 +166,7 @@ impl Source for CallerCatalog {
 
     async fn topic(&self, name: &str) -> Result<Option<Topic>> {
         if !self.may_describe(name) {
+            check_acls_current(&self.catalog.service.authorizer, &self.caller)?;
             return Ok(None);
         }
         if !self.catalog.service.authorizer.topic_exists(name) {
@@ -278,7 +280,16 @@ impl Source for CallerCatalog {
     }
 }
 
+/// A node with stale ACLs denies everything, but the client should retry instead of giving up.
+fn check_acls_current(authorizer: &TableAuthorizer, caller: &Caller) -> Result<()> {
+    match authorizer.acls_apply_to(caller) && authorizer.has_stale_acls_for(caller) {
+        true => Err(unavailable(STALE_ACLS)),
+        false => Ok(()),
+    }
+}
+
 fn may_read(authorizer: &TableAuthorizer, caller: &Caller, name: &str, audit: bool) -> Result<()> {
+    check_acls_current(authorizer, caller)?;
     let allowed = authorizer.check_table(caller, Permission::Read, name, audit);
     allowed.map_err(|denied| Fault::Denied.because(denied.to_string()))
 }
