@@ -15,6 +15,7 @@ from harness.process import Failure
 CLONE_NEWNS = 0x0002_0000
 CLONE_NEWNET = 0x4000_0000
 CLIENT_PORT = 9092
+ADMIN_PORT = 9644
 PEER_PORT = 9093
 DISK_BYTES = 4 << 30
 # A disk is made this much larger than what it holds before it is filled: more than a broker writes meanwhile.

@@ -4,6 +4,7 @@ The third node relays, and everything keeps working. With relaying disabled, cha
 """
 
 import argparse
+import base64
 import http.client
 import json
 import secrets
@@ -20,7 +21,7 @@ from pathlib import Path
 from harness import paths
 from harness.process import Failure
 
-from .machines import CLIENT_PORT, Network, host
+from .machines import ADMIN_PORT, CLIENT_PORT, Network, host
 from .nodes import Node
 
 NUMBERS = [1, 2, 3]
@@ -34,6 +35,26 @@ AUTHORIZER = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "allow.everyone.if.no.acl.found": "true",
 }
+PASSWORD = secrets.token_hex()
+
+
+class NodeWithLogin(Node):
+    """Authenticates on its admin port, so that ACLs apply there."""
+
+    def command(self) -> list[str]:
+        password, address = self.directory / "admin.password", host(self.number)
+        password.touch(0o600)
+        password.write_text(PASSWORD)
+        settings = self.settings | {
+            "listeners": f"PLAINTEXT://{self.listens},SASL_PLAINTEXT://{address}:9094",
+            "log.dirs": str(self.data),
+            "weir.admin.listen": f"{address}:{ADMIN_PORT}",
+            "weir.admin.listener.name": "SASL_PLAINTEXT",
+            "weir.admin.user": "admin",
+            "weir.admin.password.file": str(password),
+            "weir.console": "on",
+        }
+        return [*self._inside, str(self.binary), "serve", *(f"--set={name}={value}" for name, value in settings.items())]
 
 
 class Cluster:
@@ -49,7 +70,8 @@ class Cluster:
         secret.touch(0o600)
         secret.write_text(secrets.token_hex())
         self.network = network
-        self.nodes = {number: Node(number, NUMBERS, directory, secret, network) for number in NUMBERS}
+        node_type = NodeWithLogin if AUTHORIZER.items() <= settings.items() else Node
+        self.nodes = {number: node_type(number, NUMBERS, directory, secret, network) for number in NUMBERS}
         for node in self.nodes.values():
             node.settings |= SETTINGS | settings
 
@@ -101,9 +123,10 @@ def expect(what: str, found: object, expected: object) -> None:
         raise Failure(f"{what}: expected {expected!r}, found {found!r}")
 
 
-def request(node: Node, method: str, path: str, body: object = None) -> tuple[int, bytes]:
-    with closing(http.client.HTTPConnection(node.listens, timeout=TIMEOUT_SECONDS)) as connection:
-        connection.request(method, path, None if body is None else json.dumps(body))
+def request(node: Node, method: str, path: str, body: object = None, port: int = CLIENT_PORT) -> tuple[int, bytes]:
+    login = {"Authorization": "Basic " + base64.b64encode(f"admin:{PASSWORD}".encode()).decode()}
+    with closing(http.client.HTTPConnection(host(node.number), port, timeout=TIMEOUT_SECONDS)) as connection:
+        connection.request(method, path, None if body is None else json.dumps(body), login if port == ADMIN_PORT else {})
         response = connection.getresponse()
         return response.status, response.read()
 
@@ -202,8 +225,8 @@ def a_revoked_permission_is_in_force(cluster: Cluster) -> None:
     expect("Kafka before the change", answers_kafka(cluster.stale), True)
     weir(cluster.bridge, "acl deny * read topic:users")
     expect("a read at the stale node", request(cluster.stale, "GET", "/kv/users/ana")[0], 503)
-    for path, code in {"/console/api/topics": 503, "/subjects": 500}.items():
-        found, body = request(cluster.stale, "GET", path)
+    for path, code in {"/metrics": 503, "/console/api/topics": 503, "/subjects": 500}.items():
+        found, body = request(cluster.stale, "GET", path, port=ADMIN_PORT)
         expect(f"{path} at the stale node", (found, b"ACLs may be out of date" in body), (code, True))
     expect("Kafka at the stale node", answers_kafka(cluster.stale), False)
     expect("a read elsewhere", request(cluster.bridge, "GET", "/kv/users/ana")[0], 403)

@@ -123,6 +123,7 @@ impl Registry {
     async fn handle(self: Arc<Self>, request: Request, caller: Option<Caller>) -> Result<String, ApiError> {
         let request = Arc::new(request);
         let authorizer = Arc::new(RequestAuthorizer::new(self.access.clone(), self.audit.clone(), caller));
+        authorizer.check_acls_current()?;
         let cache = self.refresh().await?;
         let decision = self.evaluate_request(&request, &cache, &authorizer).await?;
         if decision.change.is_none() {
@@ -217,7 +218,6 @@ impl Registry {
         cache: &RegistryCache,
         authorizer: &Arc<RequestAuthorizer>,
     ) -> Result<Decision, ApiError> {
-        authorizer.check_acls_current()?;
         let (this, request, state, authorizer) =
             (self.clone(), request.clone(), cache.state.clone(), authorizer.clone());
         let work = move || match this.topic.has_no_legacy_readers() {

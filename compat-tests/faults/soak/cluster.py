@@ -11,13 +11,12 @@ from typing import Any
 
 from harness.process import Failure
 
-from ..machines import CLIENT_PORT, LoopDisk, host
+from ..machines import ADMIN_PORT, CLIENT_PORT, LoopDisk, host
 from ..nodes import ANSWER_SECONDS, COMMAND_SECONDS, Node
 from ..scene import PARTITIONS, Scene
 from .installation import SIZE, USERS, Installation
 from .report import Report
 
-ADMIN_PORT = 9644
 # The Kafka clients' topics keep every record. `bulk` is tiered too, but its records expire.
 PLAIN, TIERED, BULK = ["three", "two"], "tiered", "bulk"
 REPLICAS = {"three": 3, "two": 2, TIERED: 3}
