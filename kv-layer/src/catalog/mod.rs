@@ -438,14 +438,15 @@ impl TopicObserver for Tables {
             if stays {
                 let indexes = indexes_with_typed_constraints(image, topic);
                 let mut listed = handle.indexes.lock();
+                let has_unlisted = listed.iter().any(|index| !indexes.contains(index));
                 listed.clone_from(&indexes);
                 if let Some(table) = handle.loaded() {
                     table.reload_ttl();
                     table.set_unique_constraints(&indexes);
-                    let has_dropped = table.declare_indexes(&indexes);
+                    let has_dropped = table.declare_indexes(&indexes) || has_unlisted;
                     table.sync_text_indexes(&indexes);
                     if has_dropped || !indexes.is_empty() {
-                        to_build.push((table, indexes));
+                        to_build.push((table, indexes, has_unlisted));
                     }
                 }
             }
@@ -457,9 +458,15 @@ impl TopicObserver for Tables {
             return;
         }
         // Build new indexes in the background, before a query needs them.
+        let (mut applied, offset) = (self.node.applied(), image.offset());
         let build = move || {
-            for (table, indexes) in to_build {
-                table.drop_undeclared_indexes();
+            // Tables read their columns and indexes from the published image.
+            drop(block_on(applied.wait_for(|end| *end > offset)));
+            for (table, indexes, has_unlisted) in to_build {
+                // An index that is not in memory may have a file too.
+                if table.drop_undeclared_indexes() || has_unlisted {
+                    table.remove_undeclared_files();
+                }
                 block_on(table.maintain_unique_indexes());
                 for index in indexes.into_iter().filter(|index| !index.is_text()) {
                     let index = main_form(&index, table.columns().as_deref());

@@ -256,8 +256,8 @@ impl Table {
         list.iter().any(|index| self.indexes.is_dropped(&index.definition.kind))
     }
 
-    /// Drops the indexes that are no longer declared, and their files.
-    pub(crate) fn drop_undeclared_indexes(&self) {
+    /// Drops the indexes that are no longer declared, and returns whether there were any.
+    pub(crate) fn drop_undeclared_indexes(&self) -> bool {
         let dropped = {
             let _applying = self.applying.lock();
             let mut list = self.indexes.list.write();
@@ -267,9 +267,9 @@ impl Table {
             list.len() < before
         };
         if dropped {
-            self.remove_undeclared_files();
             self.update_memory_reservation();
         }
+        dropped
     }
 
     /// Deletes the files of indexes that are no longer declared.

@@ -2,17 +2,23 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use model::{Condition, FieldPath, Index};
+use node::config::{NodeConfig, Settings};
+use node::metadata::Decision;
+use node::metadata::image::{Image, ResourceType};
+use node::metadata::record::Record;
+use node::{Partition, TopicObserver};
 use storage::disk::{Disk, SimulatedDisk, read_file, write_all_at};
 use storage::log::{ENTRIES, parse_name};
 
 use super::file::{IndexFile, IndexFingerprint};
 use crate::store::{IndexKind, Keydir, checksum};
 use crate::table::index::IndexDefinition;
-use crate::tests::fixture::{TestClock, TestEnv, wait};
-use crate::{OnlyIf, SECRET_LEN, Write};
+use crate::tests::fixture::{TOPIC, TestClock, TestEnv, wait};
+use crate::{OnlyIf, SECRET_LEN, Tables, Write, block_on};
 
 const ROWS: u8 = 100;
 
@@ -209,4 +215,50 @@ fn entry_encoding_is_stable() {
         }
     }
     assert_eq!(checksum(&all), 1_893_804_871_013_541_361);
+}
+
+/// Delays the publication of each image, so that the catalog's background thread starts first.
+struct SlowPublication(Arc<Tables>);
+
+impl TopicObserver for SlowPublication {
+    fn opened(&self, _: &Arc<Partition>) {}
+
+    fn removed(&self, _: &str, _: uuid::Uuid) {}
+
+    fn configured(&self, image: &Image) {
+        self.0.configured(image);
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+#[test]
+fn dropping_an_index_deletes_its_file() {
+    for is_in_memory in [true, false] {
+        let disk = SimulatedDisk::new(1);
+        let env = TestEnv::start(&disk, &Arc::default());
+        let set_indexes = |value| {
+            let records = vec![Record::config(ResourceType::Topic, TOPIC, "kv.indexes", value)];
+            env.node.propose(|_| Decision { records, response: () }).unwrap();
+            while env.node.go_on() {}
+        };
+        (0..ROWS).for_each(|key| write(&env, key, Some(key % 5)));
+        set_indexes(Some("city"));
+        let config = NodeConfig::new(Settings::default()).unwrap();
+        let tables = Arc::new(Tables::new(env.node.clone(), &config));
+        env.node.set_observer(Arc::new(SlowPublication(tables.clone())));
+        let table = block_on(tables.load_partition(&env.table.partition)).unwrap();
+        block_on(table.build_index(&IndexKind::Fields(city()))).unwrap();
+        while table.save_index_step(true) {}
+        assert_eq!(saved_files(&disk).len(), 1);
+        if !is_in_memory {
+            table.indexes.list.write().clear();
+        }
+
+        set_indexes(None);
+        let started = Instant::now();
+        while !saved_files(&disk).is_empty() {
+            assert!(started.elapsed().as_secs() < 60, "in memory: {is_in_memory}");
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    }
 }
