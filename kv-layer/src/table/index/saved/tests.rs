@@ -236,13 +236,13 @@ fn dropping_an_index_deletes_its_file() {
     for is_in_memory in [true, false] {
         let disk = SimulatedDisk::new(1);
         let env = TestEnv::start(&disk, &Arc::default());
-        let set_indexes = |value| {
+        let set_indexes = |value: Option<&String>| {
             let records = vec![Record::config(ResourceType::Topic, TOPIC, "kv.indexes", value)];
             env.node.propose(|_| Decision { records, response: () }).unwrap();
             while env.node.go_on() {}
         };
         (0..ROWS).for_each(|key| write(&env, key, Some(key % 5)));
-        set_indexes(Some("city"));
+        set_indexes(Some(&"city".to_owned()));
         let config = NodeConfig::new(Settings::default()).unwrap();
         let tables = Arc::new(Tables::new(env.node.clone(), &config));
         env.node.set_observer(Arc::new(SlowPublication(tables.clone())));
