@@ -98,14 +98,16 @@ class Chores:
         node = random.choice(movable)
         replicas = self._await_replicas(node, has_some=True)
         note(f"cordoning node {node}, which has {replicas} replicas")
-        with self._changed(f"--broker={node}", "cordoned.log.dirs=*"):
-            self._await_replicas(node, has_some=False)
+        cordon = (f"--broker={node}", "cordoned.log.dirs=*")
+        with self._changed(*cordon):
+            # Replacing a node's disk removes its cordon.
+            self._await_replicas(node, has_some=False, meanwhile=lambda: self._retry("config", "set", *cordon))
         note(f"node {node} was emptied")
         self._report.count("moved replicas", replicas)
         self._await_replicas(node, has_some=True)
         self._sleep(120)
 
-    def _await_replicas(self, node: int, has_some: bool) -> int:
+    def _await_replicas(self, node: int, has_some: bool, meanwhile: Callable[[], object] = lambda: None) -> int:
         end = time.monotonic() + MOVE_SECONDS
         while time.monotonic() < end:
             with suppress(Failure):
@@ -113,6 +115,7 @@ class Chores:
                     if it["id"] == node and it["lives"] and bool(it["replicas"]) == has_some:
                         return it["replicas"]
             self._sleep(5)
+            meanwhile()
         raise Failure(f"node {node} was not {'refilled' if has_some else 'emptied'} within {MOVE_SECONDS} s")
 
     @contextmanager
