@@ -15,6 +15,7 @@ use crate::cluster::world::World;
 use crate::simulation::{Broken, Random};
 
 const AHEAD: &str = "a leader does not change a store that is ahead of its log";
+const KEEPS_SEGMENTS: &str = "a replica keeps the segments whose remote copies it has allowed to be deleted";
 /// In each block of this many seeds, the last seeds run the scenarios.
 const PERIOD: u64 = 64;
 
@@ -41,6 +42,8 @@ pub(super) enum Scenario {
     FullMajority,
     /// While tiering is being disabled, the only replica that has the oldest records loses its disk.
     BackfillSourceLost,
+    /// A follower learns that tiering is enabled again before it learns that the remote log was deleted.
+    ReenabledAfterDeletion,
 }
 
 impl Scenario {
@@ -57,6 +60,7 @@ impl Scenario {
             Scenario::DisabledAfterEviction,
             Scenario::FullMajority,
             Scenario::BackfillSourceLost,
+            Scenario::ReenabledAfterDeletion,
         ];
         all.get(from_end as usize).copied()
     }
@@ -88,6 +92,7 @@ impl World {
                 self.fill_disks_during_outage(|it, _| it.leader_epoch().is_none().then_some(24_000))?
             }
             Scenario::BackfillSourceLost => self.lose_backfill_source()?,
+            Scenario::ReenabledAfterDeletion => self.hide_remote_deletion()?,
             Scenario::CleanedLocally => {
                 self.run_until(self.now + 1_000)?;
                 self.configure(LOCAL_BYTES, None);
@@ -124,6 +129,30 @@ impl World {
         self.tiering().may_disable = false;
         self.tiering().store.set_faults(HEALTHY);
         self.run_until(self.now + 2_000)
+    }
+
+    fn hide_remote_deletion(&mut self) -> Result<(), Broken> {
+        self.configure(LOCAL_BYTES, None);
+        self.run_until(self.now + 2_000)?;
+        self.set_tiered(false);
+        self.step_until("the leader has disabled tiering", |world| {
+            world.main_leader().is_some_and(|(_, it)| it.remote_pointer().is_none())
+        })?;
+        let mut replicas = self.replicas_of(self.plan().topic).into_iter();
+        let unaware = replicas.find(|(_, it)| it.remote_pointer().is_some());
+        let Some((id, replica)) = unaware else {
+            self.set_tiered(true);
+            return Ok(());
+        };
+        let (pointer, start) = (replica.remote_pointer(), replica.start_offset());
+        self.blocked_groups.insert((id, replica.id));
+        self.set_tiered(true);
+        self.configure(LOCAL_BYTES, Some(0.to_string()));
+        self.run_until(self.now + 3_000)?;
+        match replica.remote_pointer() == pointer && replica.start_offset() > start {
+            true => Err(Broken::new(KEEPS_SEGMENTS, format!("node {id} began at {start}"))),
+            false => Ok(()),
+        }
     }
 
     fn fill_a_follower(&mut self) -> Result<(), Broken> {
@@ -182,7 +211,8 @@ impl World {
         self.stop(leader, "shut down cleanly", |member, _| member.stop());
         self.poll_until(|world| {
             let replicas = world.replicas_of(world.plan().topic).into_iter();
-            let whole = replicas.filter(|(_, it)| it.remote_pointer().is_none() && it.start_offset() == start);
+            // A follower that removes its segments slowly may have had more.
+            let whole = replicas.filter(|(_, it)| it.remote_pointer().is_none() && it.start_offset() <= start);
             require(whole.count() == 3, "not every replica gets the old leader's records")
         })
     }
