@@ -138,8 +138,10 @@ impl World {
         self.step_until("the leader has disabled tiering", |world| {
             world.main_leader().is_some_and(|(_, it)| it.remote_pointer().is_none())
         })?;
-        let mut replicas = self.replicas_of(self.plan().topic).into_iter();
-        let unaware = replicas.find(|(_, it)| it.remote_pointer().is_some());
+        let replicas = self.replicas_of(self.plan().topic).into_iter();
+        let unaware = replicas
+            .map(|(node, it)| (node.meta().node_id, it))
+            .find(|(_, it)| it.remote_pointer().is_some());
         let Some((id, replica)) = unaware else {
             self.set_tiered(true);
             return Ok(());
@@ -147,6 +149,7 @@ impl World {
         let (pointer, start) = (replica.remote_pointer(), replica.start_offset());
         self.blocked_groups.insert((id, replica.id));
         self.set_tiered(true);
+        self.run_until(self.now + 200)?;
         self.configure(LOCAL_BYTES, Some(0.to_string()));
         self.run_until(self.now + 3_000)?;
         match replica.remote_pointer() == pointer && replica.start_offset() > start {
