@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
+use remote::ObjectId;
 
 /// Reports are repeated every second while they apply.
 const REPORT_TTL_MS: u64 = 2_500;
@@ -16,6 +17,8 @@ pub(crate) struct PeerDisks {
     /// The lowest local start offset that any replica has reported since the settings changed, even if that replica is
     /// gone.
     pub(crate) lowest_retained_start: Mutex<Option<i64>>,
+    /// The committed manifest when this replica last reported its own start offset, and the time of that report.
+    pub(crate) last_start_report: Mutex<Option<(ObjectId, u64)>>,
     /// The replicas with free space do not form a majority.
     pub(crate) is_quorum_full: AtomicBool,
     /// This replica's last report said that its disk is full.
