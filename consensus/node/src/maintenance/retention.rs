@@ -23,8 +23,6 @@ use crate::store::journal::JournalExt;
 use crate::store::partition::{HostedPartitions, Partition};
 
 const LOG_TARGET: &str = "broker::node::upkeep::retention";
-/// How long a leader may take to disable tiering after a replica's last report. A cancelled attempt commits no pointer.
-const DISABLE_TIMEOUT_MS: u64 = 30_000;
 
 /// Removes expired segments.
 pub(crate) struct Retention {
@@ -75,20 +73,7 @@ impl Retention {
         if to_trim.get(&partition.id).is_some_and(|(_, base)| *base > start) {
             to_trim.remove(&partition.id);
         }
-        if !partition.remote_rules().is_table {
-            let now_ms = self.context.clock.monotonic_ms();
-            *partition.peer_disks.last_start_report.lock() = partition.remote_pointer().map(|it| (it.manifest, now_ms));
-        }
         Some(start)
-    }
-
-    /// Whether the leader may still delete the remote log because of this replica's report.
-    fn may_lose_remote_log(&self, partition: &Partition) -> bool {
-        let report = *partition.peer_disks.last_start_report.lock();
-        report.is_some_and(|(manifest, at_ms)| {
-            self.context.clock.monotonic_ms() < at_ms + DISABLE_TIMEOUT_MS
-                && partition.remote_pointer().is_some_and(|it| it.manifest == manifest)
-        })
     }
 
     /// Schedules the removal of the segments below `base`, merged with any removal already scheduled for the partition.
@@ -147,7 +132,7 @@ impl Retention {
         // Settings and the pointer change under the replica's lock.
         let decided = partition.with_replica(|replica| {
             let rules = partition.remote_rules();
-            if rules.is_enabled && self.may_lose_remote_log(partition) {
+            if rules.is_enabled && partition.may_lose_remote_log(self.context.clock.monotonic_ms()) {
                 return Ok(None);
             }
             let local = partition.local_retention(&rules).map(limits);

@@ -135,6 +135,13 @@ impl World {
         self.configure(LOCAL_BYTES, None);
         self.run_until(self.now + 2_000)?;
         self.set_tiered(false);
+        self.poll_until(|world| {
+            let replicas = world.replicas_of(world.plan().topic);
+            let are_equal = replicas
+                .windows(2)
+                .all(|it| it[0].1.start_offset() == it[1].1.start_offset());
+            require(are_equal, "the backfill does not finish")
+        })?;
         self.step_until("the leader has disabled tiering", |world| {
             world.main_leader().is_some_and(|(_, it)| it.remote_pointer().is_none())
         })?;

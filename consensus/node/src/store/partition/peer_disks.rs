@@ -17,8 +17,8 @@ pub(crate) struct PeerDisks {
     /// The lowest local start offset that any replica has reported since the settings changed, even if that replica is
     /// gone.
     pub(crate) lowest_retained_start: Mutex<Option<i64>>,
-    /// The committed manifest when this replica last reported its own start offset, and the time of that report.
-    pub(crate) last_start_report: Mutex<Option<(ObjectId, u64)>>,
+    /// The committed manifest and the time when settings that would delete the remote log were last replaced.
+    pub(super) reenabled: Mutex<Option<(ObjectId, u64)>>,
     /// The replicas with free space do not form a majority.
     pub(crate) is_quorum_full: AtomicBool,
     /// This replica's last report said that its disk is full.

@@ -11,6 +11,9 @@ use storage::planted::Defect;
 use super::Partition;
 use crate::config::RemoteRules;
 
+/// How long a round that disables tiering may take. A cancelled attempt commits no pointer.
+const DISABLE_TIMEOUT_MS: u64 = 30_000;
+
 impl Partition {
     /// The committed pointer, if tiering is on.
     pub fn remote_pointer(&self) -> Option<Pointer> {
@@ -31,10 +34,22 @@ impl Partition {
         *self.remote_rules.lock()
     }
 
-    pub(crate) fn set_remote_rules(&self, rules: RemoteRules) {
+    pub(crate) fn set_remote_rules(&self, rules: RemoteRules, now_ms: u64) {
+        let before = self.remote_rules();
+        if !before.is_enabled && before.deletes_on_disable {
+            *self.peer_disks.reenabled.lock() = self.remote_pointer().map(|it| (it.manifest, now_ms));
+        }
         if std::mem::replace(&mut *self.remote_rules.lock(), rules) != rules {
             self.peer_disks.clear();
         }
+    }
+
+    /// Whether the leader may be deleting the remote log although the settings no longer ask for that.
+    pub(crate) fn may_lose_remote_log(&self, now_ms: u64) -> bool {
+        let reenabled = *self.peer_disks.reenabled.lock();
+        reenabled.is_some_and(|(manifest, at_ms)| {
+            now_ms < at_ms + DISABLE_TIMEOUT_MS && self.remote_pointer().is_some_and(|it| it.manifest == manifest)
+        })
     }
 
     /// Whether there is a remote log that cannot stand in for local records: it is to be deleted, or the partition is a table.
