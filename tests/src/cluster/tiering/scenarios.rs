@@ -190,6 +190,13 @@ impl World {
             member.fill_disk(member.reserve_bytes() * 2);
         }
         self.run_until(self.now + 5_000)?;
+        self.step_until("only the leader has its oldest records on disk", |world| {
+            let replicas = world.replicas_of(world.plan().topic).into_iter();
+            replicas
+                .filter(|(_, it)| it.start_offset() <= partition.start_offset())
+                .count()
+                == 1
+        })?;
         Ok((leader, partition))
     }
 
@@ -221,8 +228,7 @@ impl World {
         self.stop(leader, "shut down cleanly", |member, _| member.stop());
         self.poll_until(|world| {
             let replicas = world.replicas_of(world.plan().topic).into_iter();
-            // A follower that removes its segments slowly may have had more.
-            let whole = replicas.filter(|(_, it)| it.remote_pointer().is_none() && it.start_offset() <= start);
+            let whole = replicas.filter(|(_, it)| it.remote_pointer().is_none() && it.start_offset() == start);
             require(whole.count() == 3, "not every replica gets the old leader's records")
         })
     }
