@@ -20,6 +20,7 @@ use crate::record_batch::{BatchHeader, Marker, verify_crc};
 use crate::txn_index::{Aborted, Witness};
 
 const LOG_TARGET: &str = "storage::log::replay";
+const NO_FILE: &str = "it is missing or unreadable";
 
 /// The state produced by the batches below an offset.
 pub(super) struct ReplayedState {
@@ -50,6 +51,8 @@ impl Log {
                         from: offset,
                     });
                 }
+                // A snapshot is listed before its flush writes it. A failed write or read has been logged already.
+                Err(error) if error == NO_FILE => {}
                 Err(error) => {
                     let path = self.files.path(offset, SNAPSHOT);
                     tracing::warn!(target: LOG_TARGET, path = %path.display(), error, "ignoring an unreadable snapshot");
@@ -131,7 +134,7 @@ impl Log {
     /// is a possibly transient I/O error.
     pub(super) fn read_snapshot(&self, offset: i64) -> Result<Result<(ProducerStates, Appendix), String>, LogError> {
         let Some(bytes) = self.files.read_rebuildable_file(&self.files.path(offset, SNAPSHOT))? else {
-            return Ok(Err("it is missing or unreadable".to_string()));
+            return Ok(Err(NO_FILE.to_string()));
         };
         Ok(ProducerStates::decode_snapshot_with(&bytes, self.config.max_producers).map_err(|error| error.to_string()))
     }
