@@ -102,6 +102,10 @@ impl From<JournalError> for ReplicaError {
 /// For log operations that failed partway through.
 impl From<LogError> for ReplicaError {
     fn from(error: LogError) -> Self {
-        ReplicaError::Poisoned(error.to_string())
+        match error {
+            // A restart would not help, but another replica can replace this one.
+            LogError::Damaged(damage) => ReplicaError::Damaged(damage.to_string()),
+            _ => ReplicaError::Poisoned(error.to_string()),
+        }
     }
 }
