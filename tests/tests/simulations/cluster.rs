@@ -50,6 +50,11 @@ fn every_scripted_scenario_keeps_the_invariants() {
 }
 
 #[test]
+fn corruption_found_by_a_truncation_is_repaired() {
+    run_from(FIRST_COMBINED)(7_210, false).expect("the replica is replaced");
+}
+
+#[test]
 fn disabling_tiering_cancels_a_scheduled_eviction() {
     run_from(FIRST_COMBINED)(969, false).expect("no record is lost");
 }
