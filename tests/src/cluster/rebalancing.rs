@@ -98,7 +98,16 @@ impl World {
     /// Whether the operator leaves a partition with a replica on a lost node to the controller.
     pub(super) fn is_repaired_by_controller(&self, image: &Image, topic: &str, index: i32) -> bool {
         let group = image.topic(topic).map(|it| GroupId::new(it.id, index));
-        let is_free = |group| image.partition(group).is_some_and(|it| !it.is_changing()) || is_moving(image, group);
+        // A rebuild cannot be reverted, and the controller has no other target if the remaining nodes are cordoned.
+        let awaits_rebuild = |it: &Assignment| {
+            self.dead_node
+                .is_some_and(|id| it.adding_replicas.contains(&id) && it.isr.contains(&id))
+        };
+        let is_free = |group| {
+            image
+                .partition(group)
+                .is_some_and(|it| !it.is_changing() || (is_moving(image, group) && !awaits_rebuild(it)))
+        };
         self.rebalancing.is_some() && topic != FRAGILE && group.is_some_and(is_free)
     }
 
@@ -192,7 +201,7 @@ impl World {
                 let what = format!("{}-{index} from {old:?} to {new:?}", topic.name);
                 self.trace(|| format!("node {id} moves {what}"));
                 self.report.outcome("partitions that a rebalance changed");
-                if old.is_changing() && !is_moving(&before, group) {
+                if old.is_changing() && !old.is_only_rebuilding() && !is_moving(&before, group) {
                     return Err(Broken::new(OPERATOR_WINS, what));
                 }
                 self.check_move(&committed, old, new)

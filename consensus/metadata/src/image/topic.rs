@@ -111,6 +111,12 @@ impl Partition {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
     }
 
+    /// Whether the only change is that a node is getting its replica back, after corruption or on a new disk.
+    #[doc(hidden)]
+    pub fn is_only_rebuilding(&self) -> bool {
+        self.removing_replicas.is_empty() && matches!(&self.adding_replicas[..], [node] if self.isr.contains(node))
+    }
+
     /// Whether the partition has several replicas, or its replicas have ever changed.
     pub fn is_shared(&self) -> bool {
         self.replicas.len() > 1 || self.moved.is_some()

@@ -70,7 +70,9 @@ pub(super) fn plan(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &
 fn assert_move_allowed(image: &Image, facts: &Facts<'_>, PlannedMove { group, change, .. }: &PlannedMove) {
     let (from, to) = (&change.from.nodes, &change.to.nodes);
     assert_eq!(from.len(), to.len(), "{group} would change its replication factor");
-    let is_changing = image.partition(*group).is_some_and(|it| it.is_changing());
+    let is_changing = image
+        .partition(*group)
+        .is_some_and(|it| it.is_changing() && !it.is_only_rebuilding());
     assert!(
         !is_changing || is_moving(image, *group),
         "{group} would move while an operator is reassigning it"
@@ -105,7 +107,8 @@ fn planner_input(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &Di
                 || (current.adding_replicas.contains(id) && brokers.has_state(*id, BrokerState::Leaving))
         };
         let needs_retarget = || replicas.nodes.iter().any(is_unwanted) && is_moving(image, group);
-        let is_busy = current.is_changing() && !needs_retarget();
+        let is_rebuild_stuck = current.is_only_rebuilding() && brokers.is_dead(current.adding_replicas[0]);
+        let is_busy = current.is_changing() && !needs_retarget() && !is_rebuild_stuck;
         // Only a leader can change the members.
         let is_offline = brokers.any_down(&current.replicas) && (facts.leader_of)(group).is_none();
         Partition {

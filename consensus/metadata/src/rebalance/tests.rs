@@ -9,7 +9,7 @@ use super::*;
 use crate::decide::{Registration, move_replicas, register_broker, set_fenced, settle};
 use crate::features::WEIR;
 use crate::image::{CORDONED, Image, Partition, ResourceType};
-use crate::record::{BrokerEndpoint, Record, RemoveTopicRecord, TopicRecord};
+use crate::record::{BrokerEndpoint, PartitionChangeRecord, Record, RemoveTopicRecord, TopicRecord};
 
 const PASS_MS: u64 = 200;
 const GIB: u64 = 1 << 30;
@@ -341,6 +341,22 @@ fn a_dead_broker_is_replaced_after_the_grace_period_even_if_its_successor_dies()
     rig.fence(4, true);
     rig.run(15_000);
     assert_eq!((rig.targets(), rig.job().state), (vec![vec![1, 2, 5]], JobState::Done));
+}
+
+#[test]
+fn a_broker_that_dies_while_it_rebuilds_a_replica_is_replaced() {
+    let mut rig = Rig::new(4);
+    rig.settings.is_continuous = true;
+    let group = rig.create("orders", 1, &[1, 2, 3]);
+    rig.apply(vec![Record::PartitionChange(PartitionChangeRecord {
+        adding_replicas: Some(vec![3]),
+        ..PartitionChangeRecord::unchanged(group.partition, group.topic_id)
+    })]);
+    rig.fence(3, true);
+    (0..45).for_each(|_| rig.pass());
+    assert_eq!(rig.targets(), [[1, 2, 3]]);
+    (0..30).for_each(|_| rig.pass());
+    assert_eq!(rig.targets(), [[1, 2, 4]]);
 }
 
 #[test]
