@@ -15,12 +15,13 @@ use super::last_stable_offset::UnstableTxns;
 use super::read_committed::{SCAN_CHUNK_BYTES, segment_index};
 use super::{Log, Segment};
 use crate::planted::{Bug, Defect};
-use crate::producer_state::{Appendix, ProducerStates};
+use crate::producer_state::{Appendix, ProducerStates, SnapshotError};
 use crate::record_batch::{BatchHeader, Marker, verify_crc};
 use crate::txn_index::{Aborted, Witness};
 
 const LOG_TARGET: &str = "storage::log::replay";
-const NO_FILE: &str = "it is missing or unreadable";
+
+type Snapshot = (ProducerStates, Appendix);
 
 /// The state produced by the batches below an offset.
 pub(super) struct ReplayedState {
@@ -44,7 +45,7 @@ impl Log {
         let usable = self.first_uncleaned()..=end;
         for &offset in self.snapshots.iter().rev().filter(|&offset| usable.contains(offset)) {
             match self.read_snapshot(offset)? {
-                Ok((states, appendix)) => {
+                Some(Ok((states, appendix))) => {
                     return Ok(ReplayedState {
                         producers: states.in_room(&self.config.producer_room),
                         appendix,
@@ -52,10 +53,10 @@ impl Log {
                     });
                 }
                 // A snapshot is listed before its flush writes it. A failed write or read has been logged already.
-                Err(error) if error == NO_FILE => {}
-                Err(error) => {
+                None => {}
+                Some(Err(error)) => {
                     let path = self.files.path(offset, SNAPSHOT);
-                    tracing::warn!(target: LOG_TARGET, path = %path.display(), error, "ignoring an unreadable snapshot");
+                    tracing::warn!(target: LOG_TARGET, path = %path.display(), %error, "ignoring an unreadable snapshot");
                 }
             }
         }
@@ -130,13 +131,16 @@ impl Log {
         Ok(())
     }
 
-    /// Decodes a snapshot without charging the producer budget. The inner error means that it is invalid; the outer one
-    /// is a possibly transient I/O error.
-    pub(super) fn read_snapshot(&self, offset: i64) -> Result<Result<(ProducerStates, Appendix), String>, LogError> {
-        let Some(bytes) = self.files.read_rebuildable_file(&self.files.path(offset, SNAPSHOT))? else {
-            return Ok(Err(NO_FILE.to_string()));
-        };
-        Ok(ProducerStates::decode_snapshot_with(&bytes, self.config.max_producers).map_err(|error| error.to_string()))
+    /// Decodes a snapshot without charging the producer budget; `None` if its file is missing or unreadable. The outer
+    /// error is a possibly transient I/O error.
+    fn read_snapshot(&self, offset: i64) -> Result<Option<Result<Snapshot, SnapshotError>>, LogError> {
+        let bytes = self.files.read_rebuildable_file(&self.files.path(offset, SNAPSHOT))?;
+        Ok(bytes.map(|bytes| ProducerStates::decode_snapshot_with(&bytes, self.config.max_producers)))
+    }
+
+    /// The snapshot at `offset`, unless it cannot be read or is invalid.
+    pub(super) fn valid_snapshot(&self, offset: i64) -> Option<Snapshot> {
+        self.read_snapshot(offset).ok()??.ok()
     }
 
     /// Encodes a snapshot at the log end. First writes the transaction indexes that it refers to, which join the next
@@ -280,11 +284,10 @@ impl Log {
     fn replay_below(&mut self, end: i64, now_ms: i64) -> Result<(), LogError> {
         let segments = self.reader.segments();
         // Most logs have no transactions. A snapshot after the corruption can show that without a replay.
-        let has_none = |(producers, appendix): (ProducerStates, Appendix)| {
-            appendix.is_empty() && producers.open_transactions().next().is_none()
-        };
+        let has_none =
+            |(producers, appendix): Snapshot| appendix.is_empty() && producers.open_transactions().next().is_none();
         let later = self.snapshots.last().filter(|&&offset| offset >= end);
-        let is_plain = |&offset: &i64| self.read_snapshot(offset).is_ok_and(|read| read.is_ok_and(has_none));
+        let is_plain = |&offset: &i64| self.valid_snapshot(offset).is_some_and(has_none);
         if end <= segments[0].base_offset() || later.is_some_and(is_plain) {
             return Ok(());
         }

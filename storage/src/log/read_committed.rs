@@ -108,9 +108,12 @@ impl LogReader {
             }
         }
         let entries = self.scan_for_aborted_txns(&segments[..segments.len().min(index + 2)], index, unloaded, until)?;
-        // An adopted segment has no index at first.
-        if unloaded.tally.is_some() || !segment.was_adopted_unread() {
-            tracing::warn!(target: LOG_TARGET, path = %path.display(), "rebuilt the aborted transactions of a segment from its batches");
+        // Without any fault, a summary can be older than a compaction, and a reader can outlive a segment's files.
+        let message = "rebuilt the aborted transactions of a segment from its batches";
+        if unloaded.tally.is_some() && segment.cleaned().is_none() && segment.owns_index_files() {
+            tracing::warn!(target: LOG_TARGET, path = %path.display(), "{message}");
+        } else {
+            tracing::info!(target: LOG_TARGET, path = %path.display(), "{message}");
         }
         let is_saved =
             !entries.is_empty() && segment.replace_file_if_owned(&self.files, &path, &txn_index::encode(&entries));

@@ -174,9 +174,8 @@ impl Log {
         }
         let txns_ended =
             |(producers, _): (ProducerStates, _)| producers.open_transactions().all(|first| first >= none_open_below);
-        let is_usable = |&&offset: &&i64| {
-            (base..=synced).contains(&offset) && self.read_snapshot(offset).is_ok_and(|read| read.is_ok_and(txns_ended))
-        };
+        let is_usable =
+            |&&offset: &&i64| (base..=synced).contains(&offset) && self.valid_snapshot(offset).is_some_and(txns_ended);
         let is_covered = self.producers.is_empty() || self.snapshots.iter().rev().any(|offset| is_usable(&offset));
         self.dirty.checkpoint_due |= !is_covered;
         is_covered

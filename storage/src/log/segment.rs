@@ -271,6 +271,11 @@ impl Segment {
         *self.owns_files.lock() = false;
     }
 
+    /// Whether the segment is sealed and still part of the log.
+    pub(super) fn owns_index_files(&self) -> bool {
+        *self.owns_files.lock()
+    }
+
     /// The largest timestamp in the segment and the last offset of the batch that has it; `None` without batches.
     pub fn newest(&self, files: &LogFiles) -> Result<Option<(i64, i64)>, LogError> {
         if let Some(live) = &*self.live.read() {
@@ -372,7 +377,7 @@ impl Segment {
     /// Loads the index files. Returns `None` if one is missing, invalid or lost by the device. Other errors may be
     /// transient and are returned.
     fn read_index(&self, files: &LogFiles, segment_size: u64) -> Result<Option<SealedIndex>, LogError> {
-        if !*self.owns_files.lock() {
+        if !self.owns_index_files() {
             return Ok(None);
         }
         // An index has at most one entry per batch, and a batch is at least a header long.

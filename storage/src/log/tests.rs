@@ -3,6 +3,7 @@
 mod compaction;
 mod corruption;
 mod io_failures;
+mod logged;
 mod lookup;
 mod model;
 mod random;

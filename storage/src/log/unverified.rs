@@ -14,18 +14,12 @@ use super::error::{Corruption, LogError};
 use super::files::VERIFIED_OFFSET_FILE;
 use super::reader::LogReader;
 use super::segment::Segment;
-use crate::journal::CleanedSegment;
 
 const READ_CHUNK_BYTES: u64 = 1 << 20;
 
 impl Segment {
     pub(super) fn is_unverified(&self) -> bool {
         self.unverified.load(Ordering::Acquire)
-    }
-
-    pub(super) fn was_adopted_unread(&self) -> bool {
-        self.cleaned()
-            .is_some_and(|s| s.stamps == CleanedSegment::UNKNOWN_STAMPS)
     }
 }
 

@@ -3,6 +3,7 @@
 use std::panic::{catch_unwind, resume_unwind};
 
 use super::super::super::{SNAPSHOT, TXN_INDEX};
+use super::super::logged::logged_levels;
 use super::super::scenario::{dir, open};
 use super::super::transactions::{consume, corrupt_txn_index};
 use super::world::{Round, World};
@@ -85,6 +86,34 @@ fn markers_and_txn_index_entries_expire_after_their_records() {
     assert!(!world.scenario.names(TXN_INDEX).is_empty(), "later ones are there");
     world.restart_cleanly();
     world.check_files();
+}
+
+#[test]
+fn reader_of_replaced_segments_finds_their_aborts_without_a_warning() {
+    let mut world = World::new(1, 1 << 20);
+    world.has_transactions = true;
+    world.append_many(80);
+    // Only saved entries can be unloaded.
+    world.restart_cleanly();
+    let reader = world.scenario.log.reader().clone();
+    let old = reader.segments();
+    let expected = reader.aborted_among(&old, 0, 40).expect("readable").len();
+    assert!(expected > 0);
+    // An entry survives its first compaction.
+    for _ in 0..6 {
+        assert_eq!(world.clean(None), Round::Done);
+        world.scenario.now_ms += 1_000;
+        world.append_many(80);
+    }
+    for segment in old.iter().chain(old.iter()) {
+        segment.aborts.unload_entries_if_idle();
+    }
+    let read = || assert_eq!(reader.aborted_among(&old, 0, 40).expect("readable").len(), expected);
+    let levels = logged_levels("storage::log::aborted", read);
+    assert!(
+        !levels.is_empty() && !levels.contains(&tracing::Level::WARN),
+        "{levels:?}"
+    );
 }
 
 #[test]

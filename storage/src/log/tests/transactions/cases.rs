@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::super::super::*;
+use super::super::logged::logged_levels;
 use super::super::random::Random;
 use super::super::scenario::{Scenario, files, open};
 use super::{FIRST_PRODUCER as A, builder, check, consume, marker};
@@ -78,6 +79,25 @@ fn aborted_records_stay_hidden_without_index_and_without_snapshots() {
         assert_eq!(scenario.names(TXN_INDEX).len(), 1, "the file is recreated");
         assert_eq!(verify::verify(&files(&scenario.disk)).unwrap().findings, []);
     }
+}
+
+#[test]
+fn lost_txn_index_is_a_warning() {
+    let mut scenario = stopped_log();
+    scenario.disk.remove_file(&scenario.path(2, TXN_INDEX)).unwrap();
+    scenario.restart();
+    let read = || assert_eq!(consume(scenario.log.reader(), 0, 1), Ok(vec![1, 5]));
+    assert_eq!(logged_levels("storage::log::aborted", read), [tracing::Level::WARN]);
+}
+
+#[test]
+fn snapshot_that_is_not_written_yet_is_no_warning() {
+    let mut scenario = stopped_log();
+    scenario.restart();
+    let end = scenario.log.reader().end_offset();
+    scenario.disk.remove_file(&scenario.path(end, SNAPSHOT)).unwrap();
+    let read = || assert!(scenario.log.producers_below(end).unwrap().1 < end);
+    assert!(logged_levels("storage::log::replay", read).is_empty());
 }
 
 #[test]
