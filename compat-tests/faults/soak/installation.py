@@ -34,7 +34,7 @@ SETTINGS = {
     "weir.rebalance.dead.broker.ms": "30000",
     "leader.imbalance.check.interval.seconds": "10",
     "remote.log.manager.task.interval.ms": "2000",
-    "weir.remote.cache.bytes": str(16 << 20),
+    "weir.remote.cache.bytes": str(4 << 20),
     "log.retention.check.interval.ms": "5000",
     "log.cleaner.backoff.ms": "5000",
     "log.cleaner.delete.retention.ms": "120000",

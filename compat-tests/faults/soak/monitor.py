@@ -26,6 +26,9 @@ COUNTERS = {
     "remote deletes": 'weir_remote_requests_total{operation="delete"}',
     "ring writes": "weir_ring_writes_total",
 }
+# They are not judged, but show what has grown.
+GAUGES = ("weir_remote_cache_bytes", "weir_tables_memory_bytes", "weir_transaction_memory_bytes", "weir_group_member_bytes",
+          "weir_partitions", "weir_partitions_led", "weir_connections")
 
 
 class Monitor:
@@ -71,7 +74,7 @@ class Monitor:
 
     def _run(self) -> None:
         with self._report.checking("sampling"), open(self._cluster.directory / "resources.csv", "w", buffering=1) as csv:
-            print("time", "node", "pid", *NOISE, sep=",", file=csv)
+            print("time", "node", "pid", *NOISE, *GAUGES, sep=",", file=csv)
             while not self._stopped.wait(SAMPLE_SECONDS):
                 disks = []
                 for number, node in self._cluster.nodes.items():
@@ -84,8 +87,9 @@ class Monitor:
                             self._series[number, process.pid, resource].append(Sample(time.monotonic(), value))
                         self._check_deleted(number, process.pid)
                         disks.append(_disk_use(node))
-                        print(time.strftime("%H:%M:%S", time.gmtime()), number, process.pid, *used.values(), disks[-1], sep=",", file=csv)
                         metrics = node.metrics()
+                        print(time.strftime("%H:%M:%S", time.gmtime()), number, process.pid, *used.values(), disks[-1],
+                              *(f"{metrics.get(it, 0):.0f}" for it in GAUGES), sep=",", file=csv)
                         self._counters |= {(process.pid, name): metrics[it] for name, it in COUNTERS.items() if it in metrics}
                 if len(disks) == len(self._cluster.nodes):
                     self._disk.append(Sample(time.monotonic(), sum(disks)))
