@@ -387,6 +387,8 @@ pub enum Defect {
     ProducerReplaySkipsSegment,
     /// A write-ahead ring of another size takes over while batches are durable only in the old one.
     RingReplacedWhilePinned,
+    /// A replica removes uploaded segments although the leader may be disabling tiering.
+    RemoteHoldIgnored,
 }
 
 #[cfg(feature = "test-support")]

@@ -4,7 +4,8 @@
 //! version u8 = 1 | manifest id | enabled u8 | has uploaded u8 | log start i64 | its epoch i32 | all extent | first extent | last batch
 //! ```
 //!
-//! The round comes first, so a newer pointer compares greater bytewise.
+//! The round comes first, so a newer pointer compares greater bytewise. Decoding ignores further bytes. A leader appends
+//! `H` to tell replicas to hold their local segments.
 
 use crate::codec::{Encodable, encode_fields};
 use crate::{Extent, LastBatch, ObjectId};

@@ -39,6 +39,7 @@ impl Node {
             self.reconciler.retry_apply();
             self.reconciler.open_missing_partitions();
             self.reconciler.reopen_failed_partitions();
+            self.sync_remote_holds();
             self.maintain_cluster();
             self.maintain_two_voters();
             if let Err(error) = self.context.journal.rewrite_if_mostly_dead()

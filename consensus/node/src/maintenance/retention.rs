@@ -132,9 +132,6 @@ impl Retention {
         // Settings and the pointer change under the replica's lock.
         let decided = partition.with_replica(|replica| {
             let rules = partition.remote_rules();
-            if rules.is_enabled && partition.may_lose_remote_log(self.context.clock.monotonic_ms()) {
-                return Ok(None);
-            }
             let local = partition.local_retention(&rules).map(limits);
             let now_ms = now_ms.unwrap_or_else(|| match local {
                 // Only local copies of uploaded segments are removed, so the time need not be agreed.
@@ -225,6 +222,10 @@ impl Retention {
             return Ok(RemovalOutcome::Stale);
         }
         let recorded = partition.with_replica(|replica| {
+            // The decision may be older than the hold.
+            if partition.holds_segments() && base > partition.start_offset() {
+                return Ok(Ok(RemovalOutcome::Stale));
+            }
             let Some(synced) = replica.synced_end().filter(|end| end.segment_base >= base) else {
                 return Ok(Ok(RemovalOutcome::NeedsFlush));
             };
@@ -259,6 +260,6 @@ impl Retention {
 enum RemovalOutcome {
     Recorded,
     NeedsFlush,
-    /// The segments have changed, so retention must be re-evaluated.
+    /// The segments or the remote log's pointer have changed, so retention must be re-evaluated.
     Stale,
 }

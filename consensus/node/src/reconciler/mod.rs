@@ -464,8 +464,7 @@ impl Reconciler {
                 ..self.open_options(topic, index, assignment, image, Some(&mut placer))
             };
             let (partition, was_read) = opening.run();
-            let rules = self.remote_rules_of(&topic.name, &partition.settings(), image);
-            partition.set_remote_rules(rules, self.context.clock.monotonic_ms());
+            partition.set_remote_rules(self.remote_rules_of(&topic.name, &partition.settings(), image));
             is_verified &= was_read;
             if let Some(count) = before.map(|before| partition_count(before, topic)) {
                 partition.mark_created(count);

@@ -58,7 +58,7 @@ impl Reconciler {
             let settings = self.settings_of(&topic.name, after);
             let remote_rules = self.remote_rules_of(&topic.name, &settings, after);
             for partition in topic.partitions.values() {
-                partition.set_remote_rules(remote_rules, self.context.clock.monotonic_ms());
+                partition.set_remote_rules(remote_rules);
                 partition.set_settings(settings.clone());
                 self.flusher.push(partition, Urgency::Now);
             }

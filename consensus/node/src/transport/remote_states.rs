@@ -1,13 +1,15 @@
 //! What replicas tell each other outside of Raft, because a follower whose disk is full drops appends: the leader's committed remote
 //! state, and the state of their disks.
 //!
-//! The frame is a Raft message for [`REMOTE_STATES_GROUP`] with one entry for each partition. A disk report is shorter than any remote
-//! state, so releases without reports skip it.
+//! The frame is a Raft message for [`REMOTE_STATES_GROUP`] with one entry for each partition. A disk report must stay shorter than any
+//! remote state (40 bytes), so that releases without reports skip it.
 //!
 //! ```text
 //! topic id 16 | partition i32 | the follower's member u64 | remote state
-//! topic id 16 | partition i32 | the sender's member u64 | full u8 | kept from, lowest kept, high watermark, metadata offset: i64
+//! topic id 16 | partition i32 | the sender's member u64 | full u8 | kept from, lowest kept, high watermark, metadata offset: i64 | hold u32
 //! ```
+
+use std::num::NonZeroU32;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use consensus::PeerMessage;
@@ -32,6 +34,8 @@ pub(crate) struct DiskReport {
     pub(crate) high_watermark: i64,
     /// The sender's applied metadata offset, which identifies the topic settings behind this report.
     pub(crate) metadata_offset: i64,
+    /// The [hold](crate::Partition::remote_hold) that the sender will still know after a restart.
+    pub(crate) synced_hold: Option<NonZeroU32>,
 }
 
 impl DiskReport {
@@ -43,7 +47,8 @@ impl DiskReport {
             self.metadata_offset,
         ]
         .map(i64::to_be_bytes);
-        [&[self.is_full.into()], offsets.as_flattened()].concat()
+        let hold = self.synced_hold.map_or(0, NonZeroU32::get).to_be_bytes();
+        [&[self.is_full.into()], offsets.as_flattened(), &hold].concat()
     }
 
     pub(crate) fn decode(mut data: &[u8]) -> Option<Self> {
@@ -53,6 +58,7 @@ impl DiskReport {
             lowest_retained_start: data.try_get_i64().ok()?,
             high_watermark: data.try_get_i64().ok()?,
             metadata_offset: data.try_get_i64().ok()?,
+            synced_hold: NonZeroU32::new(data.try_get_u32().ok()?),
         };
         data.is_empty().then_some(report)
     }

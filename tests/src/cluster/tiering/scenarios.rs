@@ -42,7 +42,7 @@ pub(super) enum Scenario {
     FullMajority,
     /// While tiering is being disabled, the only replica that has the oldest records loses its disk.
     BackfillSourceLost,
-    /// A follower learns that tiering is enabled again before it learns that the remote log was deleted.
+    /// A follower loses power, and learns that tiering is enabled again before it learns that the remote log was deleted.
     ReenabledAfterDeletion,
 }
 
@@ -155,11 +155,17 @@ impl World {
         };
         let (pointer, start) = (replica.remote_pointer(), replica.start_offset());
         self.blocked_groups.insert((id, replica.id));
+        drop(replica);
         self.set_tiered(true);
         self.run_until(self.now + 200)?;
+        self.stop(id, "lost power", |member, _| member.cut_power());
+        self.run_until(self.now + 4_000)?;
         self.configure(LOCAL_BYTES, Some(0.to_string()));
         self.run_until(self.now + 3_000)?;
-        match replica.remote_pointer() == pointer && replica.start_offset() > start {
+        let mut replicas = self.replicas_of(self.plan().topic).into_iter();
+        let has_removed = replicas
+            .any(|(node, it)| node.meta().node_id == id && it.remote_pointer() == pointer && it.start_offset() > start);
+        match has_removed {
             true => Err(Broken::new(KEEPS_SEGMENTS, format!("node {id} began at {start}"))),
             false => Ok(()),
         }

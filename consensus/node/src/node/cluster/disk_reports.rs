@@ -27,6 +27,7 @@ impl Node {
                 lowest_retained_start: partition.peer_disks.lowest_retained_start.lock().unwrap_or(-1),
                 high_watermark: partition.reader().committed(),
                 metadata_offset: image.offset(),
+                synced_hold: *partition.peer_disks.synced_hold.lock(),
             };
             for node in image.partition(partition.id).iter().flat_map(|it| it.replicas.iter()) {
                 let entry = (partition.id, partition.member, report.encode());
@@ -77,6 +78,7 @@ impl Node {
                 let disk = PeerDisk {
                     is_full: report.is_full,
                     retained_start: Some(report.retained_start).filter(|it| *it >= 0 && is_current),
+                    synced_hold: report.synced_hold,
                 };
                 if let Some(retained_start) = disk.retained_start {
                     let mut lowest = partition.peer_disks.lowest_retained_start.lock();

@@ -6,6 +6,10 @@
 //! only when all replicas report the lowest offset ever reported. So the remote log is kept if the only replica with
 //! those records is lost meanwhile.
 //!
+//! Tiering may be enabled again at any moment, while the pointer that disables it can still be committed. So the leader
+//! first commits a [hold](Partition::remote_hold), and waits until every replica has synced it. The next pointer ends the
+//! hold: it either disables tiering, or is a later round's, after which that can no longer happen.
+//!
 //! Invariant: a snapshot replaces a replica's log only if it has every entry that the replica may have acknowledged. So
 //! after a first copy the replica is *frozen*: it drops incoming batches until a second copy has brought what was
 //! committed meanwhile.
@@ -14,6 +18,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use crate::metadata::image::Partition as Assignment;
 use crate::node::Node;
+use crate::store::journal::JournalExt;
 use crate::store::partition::Partition;
 
 /// How long a replica rejects batches while waiting for the next copy to begin.
@@ -34,17 +39,49 @@ impl Node {
         known().find(|(_, node)| *node == own).map(|(start, _)| start)
     }
 
-    /// The nodes that may lack records which the remote log and another replica have; `None` if tiering is not being disabled.
+    /// Makes new holds durable, with one journal sync. After an error, the next call retries.
+    pub(crate) fn sync_remote_holds(&self) {
+        let (journal, topics) = (&self.context.journal, self.hosted.topics.load_full());
+        let mut written = Vec::new();
+        for partition in topics.partitions() {
+            let hold = partition.remote_hold();
+            if hold.is_none() || hold == *partition.peer_disks.synced_hold.lock() || partition.dir().is_stalled() {
+                continue;
+            }
+            let appended = partition.with_replica(|replica| {
+                let checkpoint = replica.take_mark();
+                Ok(journal.append_with_mark(replica, checkpoint).is_ok())
+            });
+            written.extend((appended == Some(true)).then_some((partition, hold)));
+        }
+        if !written.is_empty() && journal.sync().is_ok() {
+            for (partition, hold) in written {
+                *partition.peer_disks.synced_hold.lock() = hold;
+            }
+        }
+    }
+
+    /// The nodes that may lack records which the remote log and another replica have, now or after a restart; `None` if
+    /// tiering is not being disabled.
     pub(super) fn nodes_awaiting_backfill(&self, partition: &Partition) -> Option<Vec<i32>> {
         let starts = self.local_start_offsets(partition)?;
-        let (log_start, _) = partition.committed_start()?;
+        let (log_start, pointer) = partition.committed_start()?;
         let lowest = partition
             .peer_disks
             .lowest_retained_start
             .lock()
             .map(|it| it.max(log_start));
         let first = starts.iter().filter_map(|(_, start)| *start).chain(lowest).min();
-        let lacking = starts.iter().filter(|(_, start)| start.is_none() || *start != first);
+        let (image, disks) = (self.image(), &partition.peer_disks);
+        let (known, hold) = (image.partition(partition.id)?, partition.remote_hold()?);
+        let synced_hold = |node| match node == self.meta.node_id {
+            true => *disks.synced_hold.lock(),
+            false => disks.of_member(known.member(node)).synced_hold,
+        };
+        let is_ready = |node, start: Option<i64>| {
+            start.is_some() && start == first && (log_start >= pointer.end() || synced_hold(node) == Some(hold))
+        };
+        let lacking = starts.iter().filter(|(node, start)| !is_ready(*node, *start));
         Some(lacking.map(|(node, _)| *node).collect())
     }
 

@@ -21,6 +21,7 @@ use crate::config::RemoteRules;
 use crate::node::Node;
 use crate::store::flush::Urgency;
 use crate::store::partition::Partition;
+use crate::store::partition::tiers::HOLD_SUFFIX;
 
 /// If more rounds than this have pending deletes, a sweep replaces the oldest.
 const MAX_WAITING_DELETES: usize = 1_000;
@@ -59,7 +60,7 @@ pub(super) struct Task<'a> {
 /// What the next round is for.
 enum RoundKind {
     Enable,
-    Disable,
+    Disable(Pointer),
     Update(Pointer),
 }
 
@@ -124,7 +125,10 @@ impl<'a> Task<'a> {
         if !is_claimed && self.now_ms() < self.leader.began_ms + STORE_CLAIM_GRACE_MS {
             return Err(TaskError::Deposed);
         }
-        if matches!(purpose, Some(RoundKind::Disable)) && self.leader.is_reconciled {
+        if let Some(RoundKind::Disable(pointer)) = &purpose
+            && self.leader.is_reconciled
+        {
+            self.commit_hold(pointer).await?;
             self.check_backfilled()?;
         }
         let _round = self.tiering.rounds.acquire().await;
@@ -157,6 +161,20 @@ impl<'a> Task<'a> {
         }
     }
 
+    /// Commits `pointer` as a [hold](Partition::remote_hold), unless it is one.
+    async fn commit_hold(&self, pointer: &Pointer) -> Result<(), TaskError> {
+        let (epoch, mut bytes) = (self.leader.epoch, pointer.encode());
+        bytes.push(HOLD_SUFFIX);
+        let is_pending = || self.partition.remote_state().is_none_or(|it| it.pointer < bytes);
+        if is_pending() {
+            self.propose(|replica| replica.propose_pointer(epoch, &bytes)).await?;
+        }
+        while is_pending() {
+            self.sleep_and_check_leading().await?;
+        }
+        Ok(())
+    }
+
     /// Fails while any replica awaits its backfill. The error ends the task, which is soon retried.
     fn check_backfilled(&self) -> Result<(), TaskError> {
         let nodes = self
@@ -167,7 +185,7 @@ impl<'a> Task<'a> {
             return Ok(());
         }
         if let Some(repeated) = self.node.may_say("disabling tiering", &"replicas lack records") {
-            log::info!(partition = %self.partition, ?nodes, repeated, "keeping the remote log until these nodes have its records on disk");
+            log::info!(partition = %self.partition, ?nodes, repeated, "keeping the remote log until these nodes confirm that they keep its records on disk");
         }
         Err(TaskError::Deposed)
     }
@@ -183,13 +201,13 @@ impl<'a> Task<'a> {
         // Require `remote.log.delete.on.disable`, or a metadata rollback to before the topic was tiered would delete
         // its history.
         if !rules.is_enabled && rules.deletes_on_disable {
-            return Some(RoundKind::Disable);
+            return Some(RoundKind::Disable(pointer));
         }
         let is_compaction_due = self.leader.compaction.is_some()
             || (self.tiering.compaction.available_permits() > 0
                 && self.compaction_options().is_some_and(|it| it.is_due(&pointer)));
         let is_due = has_uploadable || is_compaction_due || self.committed_start() > pointer.log_start;
-        is_due.then_some(RoundKind::Update(pointer))
+        (is_due || self.partition.remote_hold().is_some()).then_some(RoundKind::Update(pointer))
     }
 
     /// A round that drops what has expired, uploads, and then compacts.
@@ -232,7 +250,8 @@ impl<'a> Task<'a> {
         let is_changed =
             compacted == Ok(true) || (manifest.log_start, manifest.end) != (pointer.log_start, pointer.end());
         let has_failed = uploaded.is_err() || compacted.is_err();
-        if is_changed || garbage.needs_sweep {
+        // Only a new manifest ends a hold: it supersedes any that an abandoned round wrote to disable tiering.
+        if is_changed || garbage.needs_sweep || self.partition.remote_hold().is_some() {
             manifest.spill(writer).await?;
             self.leader.has_orphans = had_orphans;
             self.commit_manifest(reader, manifest, garbage).await?;

@@ -159,6 +159,7 @@ impl Node {
         let rules = partition.remote_rules();
         rules.is_enabled
             && !rules.is_table
+            && !partition.holds_segments()
             && self
                 .tiering
                 .get()

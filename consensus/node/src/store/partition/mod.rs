@@ -21,7 +21,7 @@ mod replication;
 mod serving_state;
 mod stall;
 mod table_transactions;
-mod tiers;
+pub(crate) mod tiers;
 mod topics;
 pub(crate) mod traffic;
 mod waiters;

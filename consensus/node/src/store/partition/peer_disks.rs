@@ -1,10 +1,10 @@
 //! What the other replicas of a partition have reported about their disks.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
-use remote::ObjectId;
 
 /// Reports are repeated every second while they apply.
 const REPORT_TTL_MS: u64 = 2_500;
@@ -17,8 +17,8 @@ pub(crate) struct PeerDisks {
     /// The lowest local start offset that any replica has reported since the settings changed, even if that replica is
     /// gone.
     pub(crate) lowest_retained_start: Mutex<Option<i64>>,
-    /// The committed manifest and the time when settings that would delete the remote log were last replaced.
-    pub(super) reenabled: Mutex<Option<(ObjectId, u64)>>,
+    /// The [hold](super::Partition::remote_hold) that this replica has synced to its journal.
+    pub(crate) synced_hold: Mutex<Option<NonZeroU32>>,
     /// The replicas with free space do not form a majority.
     pub(crate) is_quorum_full: AtomicBool,
     /// This replica's last report said that its disk is full.
@@ -33,6 +33,7 @@ pub(crate) struct PeerDisk {
     pub(crate) is_full: bool,
     /// See [`DiskReport::retained_start`](crate::transport::remote_states::DiskReport::retained_start).
     pub(crate) retained_start: Option<i64>,
+    pub(crate) synced_hold: Option<NonZeroU32>,
 }
 
 impl PeerDisks {

@@ -3,6 +3,8 @@
 //! Invariant: the committed pointer, never the topic's configuration, says what the store has. Readers load the local start offset
 //! before the pointer. Segments are removed only after their pointer is published, so the two never show a gap that is not there.
 
+use std::num::NonZeroU32;
+
 use consensus::RemoteState;
 use remote::Pointer;
 use storage::log::LocalRetention;
@@ -11,8 +13,9 @@ use storage::planted::Defect;
 use super::Partition;
 use crate::config::RemoteRules;
 
-/// How long a round that disables tiering may take. A cancelled attempt commits no pointer.
-const DISABLE_TIMEOUT_MS: u64 = 30_000;
+/// The byte after an encoded pointer that makes it a [hold](Partition::remote_hold). Such a pointer compares greater
+/// than the plain one and less than that of any later round.
+pub(crate) const HOLD_SUFFIX: u8 = b'H';
 
 impl Partition {
     /// The committed pointer, if tiering is on.
@@ -34,22 +37,23 @@ impl Partition {
         *self.remote_rules.lock()
     }
 
-    pub(crate) fn set_remote_rules(&self, rules: RemoteRules, now_ms: u64) {
-        let before = self.remote_rules();
-        if !before.is_enabled && before.deletes_on_disable {
-            *self.peer_disks.reenabled.lock() = self.remote_pointer().map(|it| (it.manifest, now_ms));
-        }
+    pub(crate) fn set_remote_rules(&self, rules: RemoteRules) {
         if std::mem::replace(&mut *self.remote_rules.lock(), rules) != rules {
             self.peer_disks.clear();
         }
     }
 
-    /// Whether the leader may be deleting the remote log although the settings no longer ask for that.
-    pub(crate) fn may_lose_remote_log(&self, now_ms: u64) -> bool {
-        let reenabled = *self.peer_disks.reenabled.lock();
-        reenabled.is_some_and(|(manifest, at_ms)| {
-            now_ms < at_ms + DISABLE_TIMEOUT_MS && self.remote_pointer().is_some_and(|it| it.manifest == manifest)
-        })
+    /// Identifies the committed hold, if there is one. A leader commits a hold before it disables tiering. Until the
+    /// next pointer, replicas then remove no uploaded segment, whatever their settings say.
+    pub(crate) fn remote_hold(&self) -> Option<NonZeroU32> {
+        let state = self.remote_state()?;
+        let pointer = Pointer::decode(state.pointer.strip_suffix(&[HOLD_SUFFIX])?)?;
+        NonZeroU32::new(pointer.manifest.nonce as u32 | 1)
+    }
+
+    /// Whether a [hold](Self::remote_hold) applies, so that uploaded segments must stay on every replica's disk.
+    pub(crate) fn holds_segments(&self) -> bool {
+        self.remote_hold().is_some() && !Defect::RemoteHoldIgnored.is_planted()
     }
 
     /// Whether there is a remote log that cannot stand in for local records: it is to be deleted, or the partition is a table.
@@ -104,7 +108,8 @@ impl Partition {
 
     /// The local retention limits, if tiering is on. Only the leader then applies `retention.*`.
     pub(crate) fn local_retention(&self, rules: &RemoteRules) -> Option<LocalRetention> {
-        let mut uploaded_end = self.remote_pointer().map(|it| it.end());
+        let is_held = self.holds_segments();
+        let mut uploaded_end = self.remote_pointer().map(|it| if is_held { 0 } else { it.end() });
         if Defect::RemoteRetentionByConfig.is_planted() {
             uploaded_end = rules.is_enabled.then(|| uploaded_end.unwrap_or(i64::MAX));
         }
