@@ -15,7 +15,8 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 from harness import paths
@@ -35,6 +36,7 @@ AUTHORIZER = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "allow.everyone.if.no.acl.found": "true",
 }
+TOPIC_AUTHORIZATION_FAILED = 29
 PASSWORD = secrets.token_hex()
 
 
@@ -154,6 +156,23 @@ def answers_kafka(node: Node) -> bool:
         return bool(connection.recv(4))
 
 
+def denials_until_closed(node: Node) -> int:
+    """Keeps the node busy authorizing Metadata requests until it closes the connection. Returns how many topics it denied."""
+    names = [b"\x00\x09probe%04d" % number for number in range(5000)]
+    message = struct.pack(">hhihi", 3, 4, 1, -1, len(names)) + b"".join(names) + b"\x00"
+    frame, denial = struct.pack(">i", len(message)) + message, struct.pack(">h", TOPIC_AUTHORIZATION_FAILED) + b"\x00\x09probe"
+    denials, deadline = 0, time.monotonic() + TIMEOUT_SECONDS
+    with socket.create_connection((host(node.number), CLIENT_PORT), TIMEOUT_SECONDS) as connection, suppress(ConnectionError):
+        responses = connection.makefile("rb")
+        connection.sendall(frame)
+        while time.monotonic() < deadline:
+            connection.sendall(frame)
+            if not (size := responses.read(4)):
+                break
+            denials += responses.read(int.from_bytes(size)).count(denial)
+    return denials
+
+
 def health(node: Node) -> set[str]:
     done = subprocess.run([node.binary, "cluster", "health", "--output", "json", "--bootstrap-server", node.listens],
                           capture_output=True, timeout=TIMEOUT_SECONDS)
@@ -223,7 +242,10 @@ def a_revoked_permission_is_in_force(cluster: Cluster) -> None:
     expect("a write", request(cluster.nodes[1], "PUT", "/kv/users/ana", {})[0], 200)
     cluster.cut()
     expect("Kafka before the change", answers_kafka(cluster.stale), True)
-    weir(cluster.bridge, "acl deny * read topic:users")
+    with ThreadPoolExecutor() as pool:
+        denials = pool.submit(denials_until_closed, cluster.stale)
+        weir(cluster.bridge, "acl deny * read topic:users")
+        expect("denials of requests in progress", denials.result(), 0)
     expect("a read at the stale node", request(cluster.stale, "GET", "/kv/users/ana")[0], 503)
     for path, code in {"/metrics": 503, "/console/api/topics": 503, "/subjects": 500}.items():
         found, body = request(cluster.stale, "GET", path, port=ADMIN_PORT)

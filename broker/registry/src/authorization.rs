@@ -78,6 +78,7 @@ impl Permissions for RequestAuthorizer {
         if self.access.allows(caller.info(), operation, kind, name) {
             return Ok(());
         }
+        self.check_acls_current()?;
         let principal = &caller.info().identity().principal;
         Err(Code::Denied.because(format!(
             "{principal} is not allowed to {verb} {resource}: `weir acl check` shows which ACL applies"

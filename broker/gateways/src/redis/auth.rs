@@ -125,10 +125,16 @@ impl AccessControl {
                 Err(NO_AUTH.into())
             };
         };
-        if self.authorizer.has_stale_acls_for(caller) {
-            return Err(Halt::Error(format!("TRYAGAIN {STALE_ACLS}").into()));
+        let is_stale = || self.authorizer.has_stale_acls_for(caller);
+        let try_again = || Halt::Error(format!("TRYAGAIN {STALE_ACLS}").into());
+        if is_stale() {
+            return Err(try_again());
         }
-        let no_perm = |denied: Denied| Halt::Error(format!("NOPERM {denied}").into());
+        // A node that has become stale meanwhile denies everything.
+        let no_perm = |denied: Denied| match is_stale() {
+            true => try_again(),
+            false => Halt::Error(format!("NOPERM {denied}").into()),
+        };
         let (command, topic) = (Command::of(args)?, runner.session.topic.name());
         let mut granted = Vec::new();
         let mut grant = |needs: &[Permission], audit: bool| -> Result<(), Denied> {

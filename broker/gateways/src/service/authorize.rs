@@ -13,7 +13,7 @@ use weir_network::authorization::STALE_ACLS;
 
 use super::{Outcome, RequestContext, Result, TableService};
 use crate::TableAuthorizer;
-use crate::authorizer::{BLIND_WRITE, CREATE_TABLE, MUTATION_QUOTA_EXCEEDED, Permission, READ_WRITE};
+use crate::authorizer::{BLIND_WRITE, CREATE_TABLE, Denied, MUTATION_QUOTA_EXCEEDED, Permission, READ_WRITE};
 
 /// Writes the audit events of a request when it is dropped, so that they are written even if the client disconnects.
 pub(super) struct PendingAudit<'a> {
@@ -25,6 +25,14 @@ pub(super) struct PendingAudit<'a> {
     altered: Option<(&'a str, String)>,
     /// The HTTP status, once it is known.
     pub(super) status: Option<u16>,
+}
+
+/// A node that has become stale since the request began denies everything, but the client should retry.
+pub(super) fn denial(authorizer: &TableAuthorizer, caller: &Caller, denied: Denied) -> ApiError {
+    match authorizer.has_stale_acls_for(caller) {
+        true => ApiError::unavailable(STALE_ACLS),
+        false => ApiError::forbidden(denied),
+    }
 }
 
 impl TableService {
@@ -39,7 +47,8 @@ impl TableService {
 
     pub(crate) fn authorize_cluster(&self, caller: &Caller) -> Result<()> {
         self.check_acls_current(caller)?;
-        self.authorizer.of_cluster(caller, true).map_err(ApiError::forbidden)
+        let allowed = self.authorizer.of_cluster(caller, true);
+        allowed.map_err(|denied| denial(&self.authorizer, caller, denied))
     }
 
     pub(super) fn authorize<'a>(
@@ -53,7 +62,7 @@ impl TableService {
         for (topic, need) in &needs {
             authorizer
                 .check_table(caller, *need, topic, true)
-                .map_err(ApiError::forbidden)?;
+                .map_err(|denied| denial(authorizer, caller, denied))?;
         }
         let (mut creates, mut altered) = (self.auto_create, None);
         if let Request::Table(table, operation) = request {
@@ -63,7 +72,9 @@ impl TableService {
                 _ => None,
             };
             if let Some(group) = group {
-                authorizer.check_group(caller, group).map_err(ApiError::forbidden)?;
+                authorizer
+                    .check_group(caller, group)
+                    .map_err(|denied| denial(authorizer, caller, denied))?;
             }
             creates &= !matches!(operation, Operation::WriteRow(row) if !matches!(row.change, Change::Put(Some(_))));
             if needs.contains(&(&table.name, Permission::Configure)) {
@@ -111,7 +122,7 @@ impl TableService {
                 )),
                 false => authorizer
                     .check_table(&caller, Permission::Read, &topic, true)
-                    .map_err(ApiError::forbidden),
+                    .map_err(|denied| denial(&authorizer, &caller, denied)),
             }
         };
         match outcome {

@@ -11,6 +11,7 @@ use table_api::{ApiError, Operation, Output, Request, Transaction};
 use tables::{Freshness, VIEW_OWNER_SETTINGS, VIEW_SETTING, is_view, redact_view_reason};
 use weir_network::authentication::Caller;
 
+use super::authorize::denial;
 use super::forward::FORWARDED;
 use super::{REQUEST_TIMEOUT, RequestContext, Result, TableService};
 use crate::authorizer::Permission;
@@ -86,7 +87,7 @@ impl TableService {
     pub(crate) async fn describe_view(&self, caller: &Caller, name: &str, query: Option<&str>) -> Result<Value> {
         self.check_acls_current(caller)?;
         let allowed = self.authorizer.check_table(caller, Permission::Describe, name, true);
-        allowed.map_err(ApiError::forbidden)?;
+        allowed.map_err(|denied| denial(&self.authorizer, caller, denied))?;
         if !self.is_existing_view(name).await? {
             return Err(ApiError::new(404, "not_found", format!("view '{name}' does not exist")));
         }

@@ -290,8 +290,12 @@ fn check_acls_current(authorizer: &TableAuthorizer, caller: &Caller) -> Result<(
 
 fn may_read(authorizer: &TableAuthorizer, caller: &Caller, name: &str, audit: bool) -> Result<()> {
     check_acls_current(authorizer, caller)?;
-    let allowed = authorizer.check_table(caller, Permission::Read, name, audit);
-    allowed.map_err(|denied| Fault::Denied.because(denied.to_string()))
+    let Err(denied) = authorizer.check_table(caller, Permission::Read, name, audit) else {
+        return Ok(());
+    };
+    // The node may have become stale meanwhile.
+    check_acls_current(authorizer, caller)?;
+    Err(Fault::Denied.because(denied.to_string()))
 }
 
 type ReadState = (Consumer, SchemaDecoder);

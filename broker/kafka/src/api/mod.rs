@@ -245,6 +245,8 @@ pub struct Context {
     pub config: Arc<ArcSwap<BrokerConfig>>,
     /// Authorizes requests against the ACLs.
     pub access: Arc<Access>,
+    /// The same ACLs for other protocols, whose streams must end if the metadata becomes stale.
+    gateway_access: Arc<Access>,
     /// The audit log. Register it with [`weir_metrics::Metrics`], and run [`Context::write_audit`].
     pub audit: Arc<Audit>,
     /// Serializes writes to the audit log.
@@ -302,8 +304,11 @@ impl Context {
         let settings = CoordinatorSettings::from(&*config).counted_in(&limits);
         let coordinators = Coordinators::new(&node, settings, Arc::new(Uuid::new_v4));
         let audit = Arc::new(Audit::new(&config.access, node.clock().clone()));
+        let access = Access::new(node.clone(), config.access.policy.clone(), audit.clone());
         Context {
-            access: Arc::new(Access::new(node.clone(), config.access.policy.clone(), audit.clone())),
+            // `Api::dispatch` checks for stale metadata.
+            access: Arc::new(access.for_admitted_requests()),
+            gateway_access: Arc::new(access),
             audit,
             audit_lock: Semaphore::new(1),
             controller_listener: controller_listener::name(&config),
@@ -367,8 +372,9 @@ impl BrokerContext for Context {
         self.config.load_full()
     }
 
+    #[expect(clippy::misnamed_getters, reason = "the field `access` is for Kafka requests")]
     fn access(&self) -> &Arc<Access> {
-        &self.access
+        &self.gateway_access
     }
 
     fn audit(&self) -> &Arc<Audit> {

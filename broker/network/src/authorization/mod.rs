@@ -26,7 +26,9 @@ pub const STALE_ACLS: &str = "this node cannot reach the controller, so its ACLs
 /// Authorizes operations against the ACLs.
 pub struct Access {
     /// `None` without an authorizer.
-    loaded: Option<ShardedAcls>,
+    loaded: Option<Arc<ShardedAcls>>,
+    /// False if the caller checks [`Self::is_stale_for`] itself.
+    denies_if_stale: bool,
     node: Arc<Node>,
     audit: Arc<Audit>,
 }
@@ -51,9 +53,26 @@ impl Access {
             };
             loaded.update(node.image().acls());
             let loaded = Arc::new(loaded);
-            Sharded::per_thread(|| RwLock::new(Some(loaded.clone())))
+            Arc::new(Sharded::per_thread(|| RwLock::new(Some(loaded.clone()))))
         });
-        Access { loaded, node, audit }
+        Access {
+            loaded,
+            denies_if_stale: true,
+            node,
+            audit,
+        }
+    }
+
+    /// The same ACLs, for requests that have passed [`Self::is_stale_for`]. If the node becomes stale during such a
+    /// request, it is not denied, because its client would treat that as final.
+    #[doc(hidden)]
+    pub fn for_admitted_requests(&self) -> Self {
+        Access {
+            loaded: self.loaded.clone(),
+            denies_if_stale: false,
+            node: self.node.clone(),
+            audit: self.audit.clone(),
+        }
     }
 
     /// Whether there is an authorizer.
@@ -150,7 +169,8 @@ impl Access {
             principal: &identity.principal,
             address: connection.peer.ip(),
         };
-        identity.is_node() || (!self.node.is_metadata_stale() && check(&self.current_acls(loaded).authorizer, caller))
+        let is_stale = self.denies_if_stale && self.node.is_metadata_stale();
+        identity.is_node() || (!is_stale && check(&self.current_acls(loaded).authorizer, caller))
     }
 
     fn current_acls<'a>(&self, shards: &'a ShardedAcls) -> MappedRwLockReadGuard<'a, LoadedAcls> {
