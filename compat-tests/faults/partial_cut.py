@@ -37,6 +37,8 @@ AUTHORIZER = {
     "allow.everyone.if.no.acl.found": "true",
 }
 TOPIC_AUTHORIZATION_FAILED = 29
+# Responses that are filtered by ACLs, and their ports.
+LISTINGS = {"/views": CLIENT_PORT, "/console/api/topics": ADMIN_PORT, "/subjects": ADMIN_PORT}
 PASSWORD = secrets.token_hex()
 
 
@@ -86,8 +88,11 @@ class Cluster:
         self.await_whole()
         wait("the preferred replicas lead", lambda: len({node["leads"] for node in status(self.nodes[1])["nodes"]}) == 1)
 
-    def cut(self) -> None:
-        self.await_balanced()
+    def cut(self, when_balanced: bool = True) -> None:
+        if when_balanced:
+            self.await_balanced()
+        else:
+            self.await_whole()
         self.controller = self.nodes[status(self.nodes[1])["controller"]]
         self.stale, self.bridge = (node for node in self.nodes.values() if node is not self.controller)
         self.separate(self.controller, self.stale)
@@ -173,6 +178,18 @@ def denials_until_closed(node: Node) -> int:
     return denials
 
 
+def incomplete_listings(node: Node, path: str, port: int) -> list[bytes]:
+    """Repeats a listing until the node is stale. Returns the successful responses that omit the view or its subject."""
+    incomplete, deadline = [], time.monotonic() + TIMEOUT_SECONDS
+    while time.monotonic() < deadline:
+        code, body = request(node, "GET", path, port=port)
+        if b"ACLs may be out of date" in body:
+            return incomplete
+        if code < 500 and b"users-now" not in body:
+            incomplete.append(body)
+    raise Failure(f"{path} is still served")
+
+
 def health(node: Node) -> set[str]:
     done = subprocess.run([node.binary, "cluster", "health", "--output", "json", "--bootstrap-server", node.listens],
                           capture_output=True, timeout=TIMEOUT_SECONDS)
@@ -240,12 +257,21 @@ def a_watch_on_an_isolated_node_ends(cluster: Cluster) -> None:
 def a_revoked_permission_is_in_force(cluster: Cluster) -> None:
     create(cluster.nodes[1], "users", "cleanup.policy=compact", "kv.enable=true")
     expect("a write", request(cluster.nodes[1], "PUT", "/kv/users/ana", {})[0], 200)
-    cluster.cut()
+    weir(cluster.nodes[1], "view create users-now --from users")
+    schema = {"schema": '"string"'}
+    wait("the schema is registered", lambda: request(cluster.nodes[1], "POST", "/subjects/users-now/versions", schema, ADMIN_PORT)[0] == 200)
+    for node in cluster.nodes.values():
+        wait("the listings are complete",
+             lambda node=node: all(b"users-now" in request(node, "GET", path, port=port)[1] for path, port in LISTINGS.items()))
+    # The registry's topic has one partition.
+    cluster.cut(when_balanced=False)
     expect("Kafka before the change", answers_kafka(cluster.stale), True)
-    with ThreadPoolExecutor() as pool:
+    with ThreadPoolExecutor(len(LISTINGS) + 1) as pool:
         denials = pool.submit(denials_until_closed, cluster.stale)
+        listings = {path: pool.submit(incomplete_listings, cluster.stale, path, port) for path, port in LISTINGS.items()}
         weir(cluster.bridge, "acl deny * read topic:users")
         expect("denials of requests in progress", denials.result(), 0)
+        expect("incomplete listings", {path: it.result() for path, it in listings.items()}, {path: [] for path in LISTINGS})
     expect("a read at the stale node", request(cluster.stale, "GET", "/kv/users/ana")[0], 503)
     for path, code in {"/metrics": 503, "/console/api/topics": 503, "/subjects": 500}.items():
         found, body = request(cluster.stale, "GET", path, port=ADMIN_PORT)

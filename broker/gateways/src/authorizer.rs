@@ -53,6 +53,8 @@ pub struct Denied {
 /// Checks Kafka's ACLs for the gateways, and writes their audit events.
 pub struct TableAuthorizer {
     access: Arc<Access>,
+    /// The same ACLs, without the check for stale metadata.
+    admitted: Access,
     audit: Arc<Audit>,
     pub(super) node: Arc<Node>,
 }
@@ -62,6 +64,7 @@ impl TableAuthorizer {
     pub fn new(context: &impl BrokerContext) -> Self {
         TableAuthorizer {
             access: context.access().clone(),
+            admitted: context.access().for_admitted_requests(),
             audit: context.audit().clone(),
             node: context.node().clone(),
         }
@@ -145,9 +148,10 @@ impl TableAuthorizer {
         }
     }
 
-    /// Checks a permission on a table without auditing a denial.
-    pub(super) fn allows(&self, caller: &Caller, permission: Permission, topic: &str) -> bool {
-        self.check_table(caller, permission, topic, false).is_ok()
+    /// Filters what a request shows, without auditing. The request must have passed [`Self::has_stale_acls_for`]: its
+    /// result stays complete if the node becomes stale meanwhile.
+    pub(super) fn allows(&self, caller: &Caller, operation: Operation, topic: &str) -> bool {
+        self.admitted.may(caller.info(), operation, ResourceType::Topic, topic)
     }
 
     pub(super) fn topic_exists(&self, topic: &str) -> bool {

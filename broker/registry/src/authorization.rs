@@ -11,18 +11,19 @@ use super::TOPIC;
 
 /// ACL checks and audit events for one request.
 pub(super) struct RequestAuthorizer {
-    access: Arc<Access>,
+    access: Access,
     audit: Arc<Audit>,
     /// `None` on an unauthenticated port, which serves the registry only if ACLs are disabled.
     caller: Option<Caller>,
 }
 
 impl RequestAuthorizer {
-    pub(super) fn new(access: Arc<Access>, audit: Arc<Audit>, caller: Option<Caller>) -> Self {
+    pub(super) fn new(access: &Access, audit: Arc<Audit>, caller: Option<Caller>) -> Self {
+        let access = access.for_admitted_requests();
         RequestAuthorizer { access, audit, caller }
     }
 
-    /// A node with stale ACLs denies everything, but the client should retry instead of giving up.
+    /// Admits the request. A node with stale ACLs serves nothing, but the client should retry instead of giving up.
     pub(super) fn check_acls_current(&self) -> Result<(), ApiError> {
         let is_stale = |caller: &Caller| self.access.is_on() && self.access.is_stale_for(caller.info());
         match self.caller.as_ref().is_some_and(is_stale) {
@@ -78,7 +79,6 @@ impl Permissions for RequestAuthorizer {
         if self.access.allows(caller.info(), operation, kind, name) {
             return Ok(());
         }
-        self.check_acls_current()?;
         let principal = &caller.info().identity().principal;
         Err(Code::Denied.because(format!(
             "{principal} is not allowed to {verb} {resource}: `weir acl check` shows which ACL applies"

@@ -122,7 +122,7 @@ impl Registry {
     /// Handles a request and returns the response body. Without a `caller` (an unauthenticated port), no ACLs apply.
     async fn handle(self: Arc<Self>, request: Request, caller: Option<Caller>) -> Result<String, ApiError> {
         let request = Arc::new(request);
-        let authorizer = Arc::new(RequestAuthorizer::new(self.access.clone(), self.audit.clone(), caller));
+        let authorizer = Arc::new(RequestAuthorizer::new(&self.access, self.audit.clone(), caller));
         authorizer.check_acls_current()?;
         let cache = self.refresh().await?;
         let decision = self.evaluate_request(&request, &cache, &authorizer).await?;

@@ -12,7 +12,7 @@ use node::metadata::image::{ResourceType as Configured, Topic};
 use security::quota::Kind;
 use serde_json::Value;
 use weir_network::authentication::Caller;
-use weir_network::authorization::{CLUSTER, Operation, ResourceType, STALE_ACLS};
+use weir_network::authorization::{Access, CLUSTER, Operation, ResourceType, STALE_ACLS};
 use weir_network::quotas::Client;
 
 use super::Console;
@@ -28,6 +28,7 @@ pub(super) struct ConsoleRequest {
     pub(super) console: Arc<Console>,
     pub(super) client: Arc<Cluster>,
     pub(super) caller: Caller,
+    access: Access,
     /// Set if quotas apply to the caller.
     quota: Option<Client>,
 }
@@ -39,6 +40,7 @@ impl ConsoleRequest {
             return Err(ConsoleError::unavailable(STALE_ACLS));
         }
         Ok(ConsoleRequest {
+            access: access.for_admitted_requests(),
             client: console.acquire_client().await?,
             quota: console.context.quotas().of(caller.info().identity(), CLIENT_ID),
             console,
@@ -59,10 +61,7 @@ impl ConsoleRequest {
 
     /// Checks an ACL without auditing. Used to hide resources that the caller did not request by name.
     pub(super) fn is_allowed(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
-        self.console
-            .context
-            .access()
-            .may(self.caller.info(), operation, kind, name)
+        self.access.may(self.caller.info(), operation, kind, name)
     }
 
     pub(super) fn can_see_topic(&self, name: &str) -> bool {
@@ -76,7 +75,7 @@ impl ConsoleRequest {
     /// Checks an ACL for a resource that the caller requested, and audits a denial.
     pub(super) fn authorize(&self, operation: Operation, kind: ResourceType, name: &str) -> Result<(), ConsoleError> {
         let info = self.caller.info();
-        if (self.console.context.access()).allows_in(Some(AUDIT_NAME), info, (operation, kind), name) {
+        if self.access.allows_in(Some(AUDIT_NAME), info, (operation, kind), name) {
             return Ok(());
         }
         let what = format!("{} the {kind}", operation.name()).to_lowercase();

@@ -10,6 +10,7 @@ use serde_json::Value;
 use table_api::{ApiError, Operation, Output, Request, Transaction};
 use tables::{Freshness, VIEW_OWNER_SETTINGS, VIEW_SETTING, is_view, redact_view_reason};
 use weir_network::authentication::Caller;
+use weir_network::authorization::Operation::{Describe, Read};
 
 use super::authorize::denial;
 use super::forward::FORWARDED;
@@ -101,7 +102,7 @@ impl TableService {
         view["owner"] = settings.get(owner).cloned().into();
         // `definition` lacks the fields of version 2, because released clients reject unknown ones there.
         view["setting"] = settings.get(VIEW_SETTING).cloned().into();
-        let may_read = |topic: &str| self.authorizer.allows(caller, Permission::Read, topic);
+        let may_read = |topic: &str| self.authorizer.allows(caller, Read, topic);
         if !may_read(name) {
             view["recent_skips"] = Value::Array(Vec::new());
         }
@@ -117,7 +118,7 @@ impl TableService {
         // If no controller is reachable, falls back to the local metadata.
         let _ = self.tables.know_newest().await;
         let image = self.authorizer.node.image().clone();
-        let is_visible = |name: &&str| self.authorizer.allows(caller, Permission::Describe, name);
+        let is_visible = |name: &&str| self.authorizer.allows(caller, Describe, name);
         let names = image.topics().map(|it| &*it.name).filter(|name| is_view(&image, name));
         let mut names: Vec<_> = names.filter(is_visible).collect();
         if let Some(source) = query

@@ -22,6 +22,7 @@ use tables::{Route, Schemas};
 use tokio::runtime::Handle;
 use tokio::sync::OnceCell;
 use weir_network::authentication::Caller;
+use weir_network::authorization::Operation::Describe;
 use weir_network::authorization::STALE_ACLS;
 use weir_network::connection::Control;
 use weir_network::internal_client::InternalClient;
@@ -68,10 +69,7 @@ impl CallerCatalog {
     }
 
     pub(super) fn may_describe(&self, name: &str) -> bool {
-        self.catalog
-            .service
-            .authorizer
-            .allows(&self.caller, Permission::Describe, name)
+        self.catalog.service.authorizer.allows(&self.caller, Describe, name)
     }
 
     pub(super) fn describe(&self, image: &Image, topic: &image::Topic) -> Topic {
@@ -165,8 +163,8 @@ impl Source for CallerCatalog {
     }
 
     async fn topic(&self, name: &str) -> Result<Option<Topic>> {
+        check_acls_current(&self.catalog.service.authorizer, &self.caller)?;
         if !self.may_describe(name) {
-            check_acls_current(&self.catalog.service.authorizer, &self.caller)?;
             return Ok(None);
         }
         if !self.catalog.service.authorizer.topic_exists(name) {
