@@ -62,7 +62,7 @@ class NodeWithLogin(Node):
 
 
 class Cluster:
-    """Three nodes. `cut` names them by their roles: `stale` cannot reach `controller`, and `bridge` reaches both."""
+    """Three nodes. They are named by their roles: `stale` cannot reach `controller`, and `bridge` reaches both."""
 
     controller: Node
     stale: Node
@@ -88,14 +88,14 @@ class Cluster:
         self.await_whole()
         wait("the preferred replicas lead", lambda: len({node["leads"] for node in status(self.nodes[1])["nodes"]}) == 1)
 
-    def cut(self, when_balanced: bool = True) -> None:
-        if when_balanced:
-            self.await_balanced()
-        else:
-            self.await_whole()
+    def cut(self) -> None:
+        self.await_balanced()
+        self.name_roles()
+        self.separate(self.controller, self.stale)
+
+    def name_roles(self) -> None:
         self.controller = self.nodes[status(self.nodes[1])["controller"]]
         self.stale, self.bridge = (node for node in self.nodes.values() if node is not self.controller)
-        self.separate(self.controller, self.stale)
 
     def separate(self, one: Node, other: Node) -> None:
         self.network.cut([one.number], [other.number])
@@ -190,6 +190,34 @@ def incomplete_listings(node: Node, path: str, port: int) -> list[bytes]:
     raise Failure(f"{path} is still served")
 
 
+def redis(node: Node, command: str) -> socket.socket:
+    """Sends a command for the table `users`, and reads the start of its reply."""
+    connection = socket.create_connection((host(node.number), CLIENT_PORT), TIMEOUT_SECONDS)
+    for words in (["SELECT", "users"], command.split()):
+        connection.sendall(f"*{len(words)}\r\n".encode() + "".join(f"${len(it)}\r\n{it}\r\n" for it in words).encode())
+        reply = connection.recv(4096)
+        if reply.startswith(b"-"):
+            raise Failure(f"{command}: {reply!r}")
+    return connection
+
+
+def watch(node: Node, path: str) -> socket.socket:
+    connection = socket.create_connection((host(node.number), CLIENT_PORT), TIMEOUT_SECONDS)
+    connection.sendall(f"GET {path} HTTP/1.1\r\nHost: {node.listens}\r\nConnection: close\r\n\r\n".encode())
+    expect(path, connection.recv(4096)[:12], b"HTTP/1.1 200")
+    return connection
+
+
+def read_to_end(stream: socket.socket) -> bytes:
+    received, deadline = b"", time.monotonic() + TIMEOUT_SECONDS
+    with suppress(ConnectionError):
+        while piece := stream.recv(4096):
+            received += piece
+            if time.monotonic() > deadline:
+                raise Failure(f"a stream does not end: {received!r}")
+    return received
+
+
 def health(node: Node) -> set[str]:
     done = subprocess.run([node.binary, "cluster", "health", "--output", "json", "--bootstrap-server", node.listens],
                           capture_output=True, timeout=TIMEOUT_SECONDS)
@@ -257,14 +285,17 @@ def a_watch_on_an_isolated_node_ends(cluster: Cluster) -> None:
 def a_revoked_permission_is_in_force(cluster: Cluster) -> None:
     create(cluster.nodes[1], "users", "cleanup.policy=compact", "kv.enable=true")
     expect("a write", request(cluster.nodes[1], "PUT", "/kv/users/ana", {})[0], 200)
+    weir(cluster.nodes[1], "acl allow * all topic:users")
     weir(cluster.nodes[1], "view create users-now --from users")
     schema = {"schema": '"string"'}
     wait("the schema is registered", lambda: request(cluster.nodes[1], "POST", "/subjects/users-now/versions", schema, ADMIN_PORT)[0] == 200)
     for node in cluster.nodes.values():
         wait("the listings are complete",
              lambda node=node: all(b"users-now" in request(node, "GET", path, port=port)[1] for path, port in LISTINGS.items()))
-    # The registry's topic has one partition.
-    cluster.cut(when_balanced=False)
+    cluster.await_whole()
+    cluster.name_roles()
+    streams = [watch(cluster.stale, "/kv/users?watch"), redis(cluster.stale, "SUBSCRIBE news")]
+    cluster.separate(cluster.controller, cluster.stale)
     expect("Kafka before the change", answers_kafka(cluster.stale), True)
     with ThreadPoolExecutor(len(LISTINGS) + 1) as pool:
         denials = pool.submit(denials_until_closed, cluster.stale)
@@ -272,6 +303,12 @@ def a_revoked_permission_is_in_force(cluster: Cluster) -> None:
         weir(cluster.bridge, "acl deny * read topic:users")
         expect("denials of requests in progress", denials.result(), 0)
         expect("incomplete listings", {path: it.result() for path, it in listings.items()}, {path: [] for path in LISTINGS})
+    for key in KEYS:
+        wait(f"{key} is written", lambda key=key: request(cluster.bridge, "PUT", f"/kv/users/{key}", {"is": "secret"})[0] == 200)
+    redis(cluster.bridge, "PUBLISH news secret").close()
+    for stream in streams:
+        with stream:
+            expect("a stream at the stale node has the secret", b"secret" in read_to_end(stream), False)
     expect("a read at the stale node", request(cluster.stale, "GET", "/kv/users/ana")[0], 503)
     for path, code in {"/metrics": 503, "/console/api/topics": 503, "/subjects": 500}.items():
         found, body = request(cluster.stale, "GET", path, port=ADMIN_PORT)

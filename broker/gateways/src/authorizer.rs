@@ -2,6 +2,9 @@
 //!
 //! Invariant: the node that the client is connected to authorizes the request. A forwarded request has a node identity
 //! and is not checked again.
+//!
+//! Invariant: each request, and each chunk of a stream, checks for stale metadata before it is authorized. The checks of
+//! permissions ignore staleness, because a client would take a denial or a shortened listing as final.
 
 use std::sync::Arc;
 
@@ -52,9 +55,7 @@ pub struct Denied {
 
 /// Checks Kafka's ACLs for the gateways, and writes their audit events.
 pub struct TableAuthorizer {
-    access: Arc<Access>,
-    /// The same ACLs, without the check for stale metadata.
-    admitted: Access,
+    access: Access,
     audit: Arc<Audit>,
     pub(super) node: Arc<Node>,
 }
@@ -63,8 +64,7 @@ impl TableAuthorizer {
     /// Creates an authorizer that shares the ACLs and audit log of the Kafka API.
     pub fn new(context: &impl BrokerContext) -> Self {
         TableAuthorizer {
-            access: context.access().clone(),
-            admitted: context.access().for_admitted_requests(),
+            access: context.access().for_admitted_requests(),
             audit: context.audit().clone(),
             node: context.node().clone(),
         }
@@ -80,8 +80,22 @@ impl TableAuthorizer {
         self.access.is_stale_for(caller.info())
     }
 
-    /// Checks that `caller` may describe the cluster. If `audit` is set, a denial goes to the audit log.
+    /// Like [`Self::has_stale_acls_for`], but false without ACLs: a changed password does not end an earlier login.
+    pub(super) fn cannot_authorize(&self, caller: &Caller) -> bool {
+        self.acls_apply_to(caller) && self.has_stale_acls_for(caller)
+    }
+
+    /// Checks that the ACLs are current, and that `caller` may describe the cluster. If `audit` is set, a denial goes to
+    /// the audit log.
     pub fn of_cluster(&self, caller: &Caller, audit: bool) -> Result<(), Denied> {
+        match self.cannot_authorize(caller) {
+            true => Err(denied(caller, "describe", "the cluster".to_owned())),
+            false => self.check_cluster(caller, audit),
+        }
+    }
+
+    /// Checks that `caller` may describe the cluster. If `audit` is set, a denial goes to the audit log.
+    pub(super) fn check_cluster(&self, caller: &Caller, audit: bool) -> Result<(), Denied> {
         match self.is_allowed(caller, Operation::Describe, (ResourceType::Cluster, CLUSTER), audit) {
             true => Ok(()),
             false => Err(denied(caller, "describe", "the cluster".to_owned())),
@@ -148,10 +162,9 @@ impl TableAuthorizer {
         }
     }
 
-    /// Filters what a request shows, without auditing. The request must have passed [`Self::has_stale_acls_for`]: its
-    /// result stays complete if the node becomes stale meanwhile.
-    pub(super) fn allows(&self, caller: &Caller, operation: Operation, topic: &str) -> bool {
-        self.admitted.may(caller.info(), operation, ResourceType::Topic, topic)
+    /// Checks a permission on a table without auditing a denial.
+    pub(super) fn allows(&self, caller: &Caller, permission: Permission, topic: &str) -> bool {
+        self.check_table(caller, permission, topic, false).is_ok()
     }
 
     pub(super) fn topic_exists(&self, topic: &str) -> bool {

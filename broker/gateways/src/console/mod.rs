@@ -171,7 +171,8 @@ impl Console {
             .caller(&request)
             .ok_or_else(|| ConsoleError::forbidden("cannot identify the caller"))?;
         let closed = self.exposure.check_access(caller.has_logged_in(), is_proxied(&request));
-        let access = self.context.access();
+        // The page asks once, and only chooses its layout by the answer, so stale ACLs will do.
+        let access = self.context.access().for_admitted_requests();
         let session = json!({
             "node": self.node_id,
             "sees_cluster": access.may(caller.info(), Operation::Describe, ResourceType::Cluster, CLUSTER),

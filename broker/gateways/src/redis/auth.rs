@@ -53,10 +53,10 @@ impl AccessControl {
     /// Whether the caller may still receive Pub/Sub messages from `table`.
     pub(super) fn may_receive_messages(&self, table: &str) -> bool {
         let caller = self.caller.as_ref().filter(|caller| caller.holds());
+        let authorizer = &self.authorizer;
         caller.is_some_and(|caller| {
-            self.authorizer
-                .check_table(caller, Permission::Read, table, true)
-                .is_ok()
+            !authorizer.cannot_authorize(caller)
+                && authorizer.check_table(caller, Permission::Read, table, true).is_ok()
         })
     }
 
@@ -125,16 +125,10 @@ impl AccessControl {
                 Err(NO_AUTH.into())
             };
         };
-        let is_stale = || self.authorizer.has_stale_acls_for(caller);
-        let try_again = || Halt::Error(format!("TRYAGAIN {STALE_ACLS}").into());
-        if is_stale() {
-            return Err(try_again());
+        if self.authorizer.has_stale_acls_for(caller) {
+            return Err(Halt::Error(format!("TRYAGAIN {STALE_ACLS}").into()));
         }
-        // A node that has become stale meanwhile denies everything.
-        let no_perm = |denied: Denied| match is_stale() {
-            true => try_again(),
-            false => Halt::Error(format!("NOPERM {denied}").into()),
-        };
+        let no_perm = |denied: Denied| Halt::Error(format!("NOPERM {denied}").into());
         let (command, topic) = (Command::of(args)?, runner.session.topic.name());
         let mut granted = Vec::new();
         let mut grant = |needs: &[Permission], audit: bool| -> Result<(), Denied> {

@@ -53,7 +53,7 @@ impl Runner {
         let listing = Listing::parse(args)?;
         let authorizer = &self.inner.authorizer;
         let caller = self.caller.as_ref().filter(|it| authorizer.acls_apply_to(it));
-        let principal = match caller.filter(|it| authorizer.of_cluster(it, false).is_err()) {
+        let principal = match caller.filter(|it| authorizer.check_cluster(it, false).is_err()) {
             Some(restricted) => restricted.info().identity().principal.to_string().into(),
             None => Bytes::new(),
         };

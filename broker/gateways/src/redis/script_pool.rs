@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::Semaphore;
-use weir_network::authorization::Operation;
 
 use super::GatewayState;
 use super::commands::{Command, ServerHandler};
@@ -12,6 +11,7 @@ use super::reply::Replies;
 use super::rows::Done;
 use super::runner::{BatchInput, Runner};
 use super::server_commands::Client;
+use crate::authorizer::Permission;
 use crate::service::acquire_with_memory;
 
 /// Permits for concurrent scripts: one per core, and at least two. Read-only users have a separate set of the same size, so they cannot
@@ -83,7 +83,7 @@ impl Runner {
     fn script_permits(&self, writes: bool) -> Arc<Semaphore> {
         let (authorizer, script_pool) = (&self.inner.authorizer, &self.inner.script_pool);
         let is_read_only = match self.caller.as_ref().filter(|caller| authorizer.acls_apply_to(caller)) {
-            Some(caller) => !authorizer.allows(caller, Operation::Write, self.session.topic.name()),
+            Some(caller) => !authorizer.allows(caller, Permission::Write, self.session.topic.name()),
             // A forwarded command carries no user, so the command's own flag decides.
             None => self.session.is_forwarded && !writes,
         };

@@ -13,7 +13,7 @@ use weir_network::authorization::STALE_ACLS;
 
 use super::{Outcome, RequestContext, Result, TableService};
 use crate::TableAuthorizer;
-use crate::authorizer::{BLIND_WRITE, CREATE_TABLE, Denied, MUTATION_QUOTA_EXCEEDED, Permission, READ_WRITE};
+use crate::authorizer::{BLIND_WRITE, CREATE_TABLE, MUTATION_QUOTA_EXCEEDED, Permission, READ_WRITE};
 
 /// Writes the audit events of a request when it is dropped, so that they are written even if the client disconnects.
 pub(super) struct PendingAudit<'a> {
@@ -25,14 +25,6 @@ pub(super) struct PendingAudit<'a> {
     altered: Option<(&'a str, String)>,
     /// The HTTP status, once it is known.
     pub(super) status: Option<u16>,
-}
-
-/// A node that has become stale since the request began denies everything, but the client should retry.
-pub(super) fn denial(authorizer: &TableAuthorizer, caller: &Caller, denied: Denied) -> ApiError {
-    match authorizer.has_stale_acls_for(caller) {
-        true => ApiError::unavailable(STALE_ACLS),
-        false => ApiError::forbidden(denied),
-    }
 }
 
 impl TableService {
@@ -47,8 +39,7 @@ impl TableService {
 
     pub(crate) fn authorize_cluster(&self, caller: &Caller) -> Result<()> {
         self.check_acls_current(caller)?;
-        let allowed = self.authorizer.of_cluster(caller, true);
-        allowed.map_err(|denied| denial(&self.authorizer, caller, denied))
+        self.authorizer.check_cluster(caller, true).map_err(ApiError::forbidden)
     }
 
     pub(super) fn authorize<'a>(
@@ -62,7 +53,7 @@ impl TableService {
         for (topic, need) in &needs {
             authorizer
                 .check_table(caller, *need, topic, true)
-                .map_err(|denied| denial(authorizer, caller, denied))?;
+                .map_err(ApiError::forbidden)?;
         }
         let (mut creates, mut altered) = (self.auto_create, None);
         if let Request::Table(table, operation) = request {
@@ -72,9 +63,7 @@ impl TableService {
                 _ => None,
             };
             if let Some(group) = group {
-                authorizer
-                    .check_group(caller, group)
-                    .map_err(|denied| denial(authorizer, caller, denied))?;
+                authorizer.check_group(caller, group).map_err(ApiError::forbidden)?;
             }
             creates &= !matches!(operation, Operation::WriteRow(row) if !matches!(row.change, Change::Put(Some(_))));
             if needs.contains(&(&table.name, Permission::Configure)) {
@@ -120,9 +109,10 @@ impl TableService {
                     "unauthorized",
                     "the login has expired: authenticate again",
                 )),
+                false if authorizer.cannot_authorize(&caller) => Err(ApiError::unavailable(STALE_ACLS)),
                 false => authorizer
                     .check_table(&caller, Permission::Read, &topic, true)
-                    .map_err(|denied| denial(&authorizer, &caller, denied)),
+                    .map_err(ApiError::forbidden),
             }
         };
         match outcome {

@@ -9,7 +9,6 @@ use table_api::{ApiError, Operation, Output, Reply, Search};
 use tables::Topic;
 use weir_network::authentication::Caller;
 
-use super::authorize::denial;
 use super::route::PLANNED_COLUMNS;
 use super::{RequestContext, Result, TableService};
 use crate::authorizer::Permission;
@@ -19,7 +18,7 @@ impl TableService {
     pub(crate) async fn describe_columns(&self, caller: &Caller, name: &str) -> Result<Value> {
         self.check_acls_current(caller)?;
         let allowed = self.authorizer.check_table(caller, Permission::Read, name, true);
-        allowed.map_err(|denied| denial(&self.authorizer, caller, denied))?;
+        allowed.map_err(ApiError::forbidden)?;
         if !self.authorizer.topic_exists(name) {
             self.tables.know_newest().await?;
         }

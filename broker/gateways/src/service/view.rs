@@ -10,9 +10,7 @@ use serde_json::Value;
 use table_api::{ApiError, Operation, Output, Request, Transaction};
 use tables::{Freshness, VIEW_OWNER_SETTINGS, VIEW_SETTING, is_view, redact_view_reason};
 use weir_network::authentication::Caller;
-use weir_network::authorization::Operation::{Describe, Read};
 
-use super::authorize::denial;
 use super::forward::FORWARDED;
 use super::{REQUEST_TIMEOUT, RequestContext, Result, TableService};
 use crate::authorizer::Permission;
@@ -88,7 +86,7 @@ impl TableService {
     pub(crate) async fn describe_view(&self, caller: &Caller, name: &str, query: Option<&str>) -> Result<Value> {
         self.check_acls_current(caller)?;
         let allowed = self.authorizer.check_table(caller, Permission::Describe, name, true);
-        allowed.map_err(|denied| denial(&self.authorizer, caller, denied))?;
+        allowed.map_err(ApiError::forbidden)?;
         if !self.is_existing_view(name).await? {
             return Err(ApiError::new(404, "not_found", format!("view '{name}' does not exist")));
         }
@@ -102,7 +100,7 @@ impl TableService {
         view["owner"] = settings.get(owner).cloned().into();
         // `definition` lacks the fields of version 2, because released clients reject unknown ones there.
         view["setting"] = settings.get(VIEW_SETTING).cloned().into();
-        let may_read = |topic: &str| self.authorizer.allows(caller, Read, topic);
+        let may_read = |topic: &str| self.authorizer.allows(caller, Permission::Read, topic);
         if !may_read(name) {
             view["recent_skips"] = Value::Array(Vec::new());
         }
@@ -118,7 +116,7 @@ impl TableService {
         // If no controller is reachable, falls back to the local metadata.
         let _ = self.tables.know_newest().await;
         let image = self.authorizer.node.image().clone();
-        let is_visible = |name: &&str| self.authorizer.allows(caller, Describe, name);
+        let is_visible = |name: &&str| self.authorizer.allows(caller, Permission::Describe, name);
         let names = image.topics().map(|it| &*it.name).filter(|name| is_view(&image, name));
         let mut names: Vec<_> = names.filter(is_visible).collect();
         if let Some(source) = query

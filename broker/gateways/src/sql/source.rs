@@ -22,7 +22,6 @@ use tables::{Route, Schemas};
 use tokio::runtime::Handle;
 use tokio::sync::OnceCell;
 use weir_network::authentication::Caller;
-use weir_network::authorization::Operation::Describe;
 use weir_network::authorization::STALE_ACLS;
 use weir_network::connection::Control;
 use weir_network::internal_client::InternalClient;
@@ -69,7 +68,10 @@ impl CallerCatalog {
     }
 
     pub(super) fn may_describe(&self, name: &str) -> bool {
-        self.catalog.service.authorizer.allows(&self.caller, Describe, name)
+        self.catalog
+            .service
+            .authorizer
+            .allows(&self.caller, Permission::Describe, name)
     }
 
     pub(super) fn describe(&self, image: &Image, topic: &image::Topic) -> Topic {
@@ -278,22 +280,21 @@ impl Source for CallerCatalog {
     }
 }
 
-/// A node with stale ACLs denies everything, but the client should retry instead of giving up.
+/// A node with stale ACLs serves nothing, but the client should retry instead of giving up.
 fn check_acls_current(authorizer: &TableAuthorizer, caller: &Caller) -> Result<()> {
-    match authorizer.acls_apply_to(caller) && authorizer.has_stale_acls_for(caller) {
+    match authorizer.cannot_authorize(caller) {
         true => Err(unavailable(STALE_ACLS)),
         false => Ok(()),
     }
 }
 
 fn may_read(authorizer: &TableAuthorizer, caller: &Caller, name: &str, audit: bool) -> Result<()> {
-    check_acls_current(authorizer, caller)?;
-    let Err(denied) = authorizer.check_table(caller, Permission::Read, name, audit) else {
-        return Ok(());
-    };
-    // The node may have become stale meanwhile.
-    check_acls_current(authorizer, caller)?;
-    Err(Fault::Denied.because(denied.to_string()))
+    // An unaudited check only filters the catalog for an admitted query, and takes any error as a denial.
+    if audit {
+        check_acls_current(authorizer, caller)?;
+    }
+    let allowed = authorizer.check_table(caller, Permission::Read, name, audit);
+    allowed.map_err(|denied| Fault::Denied.because(denied.to_string()))
 }
 
 type ReadState = (Consumer, SchemaDecoder);
