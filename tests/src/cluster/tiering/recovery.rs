@@ -22,6 +22,8 @@ const LIVENESS: &str = "liveness: without faults tiered storage catches up";
 const CACHE_RELEASED: &str = "an idle cache frees all its memory";
 /// Longer than the longest pause between retries.
 const LIVENESS_TIMEOUT_MS: u64 = 45_000;
+/// A compaction pass first reads the dirty segments, one page per round, and the pointer does not change meanwhile.
+const READ_MS_PER_OBJECT: u64 = 500;
 const STEP_MS: u64 = 100;
 /// Longer than the cache keeps anything.
 const IDLE_MS: u64 = 100_000;
@@ -168,7 +170,8 @@ impl World {
         while let Err(what) = check(self) {
             // With tiny pages and frequent sweeps, uploads and compaction may need minutes.
             if std::mem::replace(&mut pointer, self.main_pointer()) != pointer {
-                deadline = last_deadline.min(self.now + LIVENESS_TIMEOUT_MS);
+                let read_ms = READ_MS_PER_OBJECT * self.main_log().objects.committed.len() as u64;
+                deadline = last_deadline.min(self.now + LIVENESS_TIMEOUT_MS + read_ms);
             }
             if self.now >= deadline {
                 let replicas = self.replicas_of(self.plan().topic);
