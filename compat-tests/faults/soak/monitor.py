@@ -32,7 +32,7 @@ GAUGES = ("weir_remote_cache_bytes", "weir_tables_memory_bytes", "weir_transacti
 
 
 class Monitor:
-    """Writes every sample to resources.csv, and each node's last open files to descriptors.txt."""
+    """Writes every sample to resources.csv, and each node's last open files and threads to descriptors.txt and threads.txt."""
 
     def __init__(self, cluster: Cluster, report: Report):
         self._cluster, self._report = cluster, report
@@ -61,6 +61,7 @@ class Monitor:
                         if it == number and node.process and pid == node.process.pid]
             if node.process:
                 (node.directory / "descriptors.txt").write_text("\n".join(sorted(_open_files(node.process.pid))))
+                (node.directory / "threads.txt").write_text("".join(sorted(_thread_names(node.process.pid))))
             lines.append(f"node {number}{' (spared)' * (number == spared)}: {', '.join(verdicts)}")
         return [f"medians by quarter of each process's life; under {MIN_SECONDS} s, the last value, not judged:", *(f"  {it}" for it in lines)]
 
@@ -107,6 +108,12 @@ def _open_files(pid: int) -> Iterator[str]:
     for link in Path(f"/proc/{pid}/fd").iterdir():
         with suppress(FileNotFoundError):
             yield os.readlink(link)
+
+
+def _thread_names(pid: int) -> Iterator[str]:
+    for task in Path(f"/proc/{pid}/task").iterdir():
+        with suppress(FileNotFoundError, ProcessLookupError):
+            yield (task / "comm").read_text()
 
 
 def _process_use(pid: int) -> dict[str, int]:
