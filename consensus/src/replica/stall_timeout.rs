@@ -23,6 +23,8 @@ pub(super) struct StallTimeout {
     /// This leader has an uncommitted journal entry, and its commit index has stayed at `committed`.
     blocked: usize,
     committed: u64,
+    /// [`Replica::shed_backlog`] has found the entry overdue.
+    needs_successor: bool,
     /// The term in which this leader gave up its uncommitted entries, and the follower that it asked to campaign.
     successor: (u64, u64),
 }
@@ -33,23 +35,35 @@ impl Replica {
     /// with `acks=1` or 0 can be lost.
     #[doc(hidden)]
     pub fn shed_backlog(&mut self) -> Result<(), ReplicaError> {
-        let followers = self.followers();
         self.with_core(|core| {
-            let (voters, committed) = (&core.node.store().conf_state.voters, core.node.raft.raft_log.committed);
-            let eligible = followers.iter().filter(|it| it.is_heard && it.matched >= committed && voters.contains(&it.member));
-            let best = eligible.max_by_key(|it| (it.matched, it.member));
-            if let Some(best) = best.filter(|_| core.stall_timeout.blocked > BLOCKED_ENTRY_TIMEOUT_TICKS) {
-                let entries = core.node.store().last_entry_index() - best.matched;
-                tracing::warn!(target: LOG_TARGET, group = %core.group, entries, "the followers' disks are full; stepping down without the uncommitted entries, so that space can be freed");
-                (core.stall_timeout.successor, core.stall_timeout.blocked) = ((core.node.raft.term, best.member), 0);
-                core.node.raft.send_timeout_now(best.member);
-            }
+            core.stall_timeout.needs_successor = core.stall_timeout.blocked > BLOCKED_ENTRY_TIMEOUT_TICKS;
+            core.choose_successor();
             core.drive_raft()
         })
     }
 }
 
 impl Core {
+    /// Retried on each tick: Raft regularly forgets which followers are active, possibly just before every call of
+    /// [`Replica::shed_backlog`].
+    fn choose_successor(&mut self) {
+        let (raft, stall) = (&self.node.raft, &mut self.stall_timeout);
+        stall.needs_successor &= raft.state == StateRole::Leader && stall.blocked > BLOCKED_ENTRY_TIMEOUT_TICKS;
+        if !stall.needs_successor {
+            return;
+        }
+        let voters = &self.node.store().conf_state.voters;
+        let eligible = raft.prs().iter().filter(|(member, it)| {
+            **member != raft.id && it.recent_active && it.matched >= raft.raft_log.committed && voters.contains(member)
+        });
+        if let Some((matched, member)) = eligible.map(|(member, it)| (it.matched, *member)).max() {
+            let entries = self.node.store().last_entry_index() - matched;
+            tracing::warn!(target: LOG_TARGET, group = %self.group, entries, "the followers' disks are full; stepping down without the uncommitted entries, so that space can be freed");
+            (stall.successor, stall.blocked) = ((raft.term, member), 0);
+            self.node.raft.send_timeout_now(member);
+        }
+    }
+
     /// Rewrites the chosen successor's vote request so that Raft grants it, if the successor has all committed entries.
     /// This is safe only on a leader that has committed an entry in its term: no other replica can have counted this
     /// leader's copy of a later entry towards a commit, and the request makes this leader step down.
@@ -85,6 +99,7 @@ impl Core {
             &mut self.stall_timeout.blocked,
             is_leader && is_unchanged && self.node.store().has_journal_entry_above(committed),
         );
+        self.choose_successor();
         if self.stall_timeout.sync_lag > LEADER_STALL_TICKS {
             tracing::warn!(target: LOG_TARGET, group = %self.group, "the leader's disk is stalled; stepping down so that the other replicas can continue");
             self.resign();

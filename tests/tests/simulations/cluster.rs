@@ -65,6 +65,11 @@ fn a_backfill_from_a_removed_replica_does_not_block_writes() {
 }
 
 #[test]
+fn a_blocked_leader_steps_down_if_its_disk_check_follows_each_quorum_check() {
+    run_from(FIRST_COMBINED)(3_005, false).expect("full disks are freed");
+}
+
+#[test]
 fn the_same_seed_gives_the_same_trace() {
     for seed in [
         3,
