@@ -10,6 +10,10 @@ use std::time::Duration;
 /// Whether this build uses Linux-specific interfaces. `--cfg weir_portable` turns them off, to test the code for macOS on Linux.
 pub const IS_LINUX: bool = cfg!(all(target_os = "linux", not(weir_portable)));
 
+/// When an idle thread of a blocking pool exits. Tokio wakes idle threads in turn, so a pool keeps a thread for each call that it gets
+/// in this time. With the default of 10 s, a few calls per second keep all threads of the largest burst, and their memory.
+pub const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(100);
+
 /// `OPEN_MAX` of macOS.
 const PORTABLE_MAX_DESCRIPTORS: u64 = 10_240;
 

@@ -93,7 +93,11 @@ impl Threads {
         let (link, mut alive) = (self.link.clone(), self.alive.subscribe());
         let (started, has_started) = std::sync::mpsc::channel();
         let run = move || {
-            let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+            let runtime = match tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .thread_keep_alive(storage::host::THREAD_KEEP_ALIVE)
+                .build()
+            {
                 Ok(runtime) => runtime,
                 Err(error) => return drop(started.send(error)),
             };

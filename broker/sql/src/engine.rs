@@ -216,6 +216,7 @@ impl Engine {
             .thread_name("sql")
             .thread_stack_size(STACK_BYTES)
             .enable_all()
+            .thread_keep_alive(storage::host::THREAD_KEEP_ALIVE)
             .build();
         let runtime =
             runtime.map_err(|error| Fault::Unavailable.because(format!("cannot start the query threads: {error}")))?;

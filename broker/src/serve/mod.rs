@@ -115,6 +115,7 @@ pub fn run(args: &ServeArgs) -> Result<(), ServeError> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(process::background_threads())
         .enable_all()
+        .thread_keep_alive(storage::host::THREAD_KEEP_ALIVE)
         .thread_name("weir")
         .build()
         .map_err(ServeError::Threads)?;

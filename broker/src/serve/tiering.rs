@@ -132,6 +132,7 @@ impl TieringRuntimes {
             let runtime = Builder::new_multi_thread()
                 .worker_threads((cores / 4).clamp(2, MAX_THREADS))
                 .enable_all()
+                .thread_keep_alive(storage::host::THREAD_KEEP_ALIVE)
                 .thread_name(name)
                 .build()
                 .expect("cannot start the threads of tiered storage");

@@ -159,6 +159,7 @@ fn start_runtime(console: Arc<Console>) -> std::io::Result<Handle> {
     // panics.
     let run = move || match Builder::new_current_thread()
         .enable_all()
+        .thread_keep_alive(storage::host::THREAD_KEEP_ALIVE)
         .thread_name(THREAD_NAME)
         .build()
     {

@@ -53,7 +53,10 @@ pub(super) struct TableRpc {
 impl Cluster {
     /// Connects `tables` to those of the other nodes. Call it after this node has registered.
     pub fn join_tables(self: &Arc<Self>, tables: &Arc<Tables>) -> io::Result<()> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .thread_keep_alive(storage::host::THREAD_KEEP_ALIVE)
+            .build()?;
         let rpc = Arc::new(TableRpc {
             cluster: self.clone(),
             runtime: runtime.handle().clone(),

@@ -71,6 +71,7 @@ impl Worker {
 fn new_runtime() -> io::Result<Runtime> {
     Builder::new_current_thread()
         .enable_all()
+        .thread_keep_alive(storage::host::THREAD_KEEP_ALIVE)
         .max_blocking_threads(MAX_BLOCKING_THREADS)
         .thread_name("weir-blocking")
         .build()
@@ -185,3 +186,6 @@ impl Drop for Workers {
         self.end();
     }
 }
+
+#[cfg(test)]
+mod tests;
