@@ -1,6 +1,8 @@
 //! Timeouts for disk problems: a leader with a stalled disk, a follower that cannot write received batches, and a
 //! leader whose followers are out of disk space.
 
+use std::cmp::Reverse;
+
 use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
 
@@ -31,7 +33,7 @@ pub(super) struct StallTimeout {
 
 impl Replica {
     /// Call on a leader whose followers have full disks. If its uncommitted batches have long blocked an entry that may
-    /// free space, the most advanced follower takes over without those batches. As in any change of leader, only writes
+    /// free space, a follower takes over without those batches. As in any change of leader, only writes
     /// with `acks=1` or 0 can be lost.
     #[doc(hidden)]
     pub fn shed_backlog(&mut self) -> Result<(), ReplicaError> {
@@ -56,7 +58,8 @@ impl Core {
         let eligible = raft.prs().iter().filter(|(member, it)| {
             **member != raft.id && it.recent_active && it.matched >= raft.raft_log.committed && voters.contains(member)
         });
-        if let Some((matched, member)) = eligible.map(|(member, it)| (it.matched, *member)).max() {
+        // With more than three replicas, some followers may have the uncommitted batches, and would be blocked too.
+        if let Some((Reverse(matched), member)) = eligible.map(|(member, it)| (Reverse(it.matched), *member)).max() {
             let entries = self.node.store().last_entry_index() - matched;
             tracing::warn!(target: LOG_TARGET, group = %self.group, entries, "the followers' disks are full; stepping down without the uncommitted entries, so that space can be freed");
             (stall.successor, stall.blocked) = ((raft.term, member), 0);

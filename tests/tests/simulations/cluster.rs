@@ -70,6 +70,11 @@ fn a_blocked_leader_steps_down_if_its_disk_check_follows_each_quorum_check() {
 }
 
 #[test]
+fn a_blocked_leader_of_five_replicas_chooses_a_successor_without_its_backlog() {
+    run_from(FIRST_COMBINED)(7_846, false).expect("full disks are freed");
+}
+
+#[test]
 fn the_same_seed_gives_the_same_trace() {
     for seed in [
         3,
