@@ -6,7 +6,7 @@
 #[cfg(test)]
 mod tests;
 
-use super::{NO_EPOCH, NO_SEQUENCE, ProducerStates, SequenceCheck, SequenceError, is_coordinator_batch};
+use super::{NO_EPOCH, NO_SEQUENCE, ProducerEntry, ProducerStates, SequenceCheck, SequenceError, is_coordinator_batch};
 use crate::planted::Bug;
 use crate::record_batch::{Admission, Admitted, BatchHeader, Guard, Marker};
 
@@ -42,8 +42,12 @@ impl ProducerStates {
         leader_epoch: i32,
     ) -> Result<SequenceCheck, SequenceError> {
         let checked = self.check(header);
-        if let Ok(SequenceCheck::Duplicate { .. }) | Err(SequenceError::InvalidProducerEpoch { .. }) = checked {
-            return checked;
+        match checked {
+            Ok(SequenceCheck::Duplicate { base_offset, .. }) => {
+                return self.check_retry(header, base_offset, admitted).and(checked);
+            }
+            Err(SequenceError::InvalidProducerEpoch { .. }) => return checked,
+            _ => {}
         }
         if let Some(marker) = Marker::read(header, batch) {
             self.check_marker(&marker, admitted == Admitted::InLaterEpoch)?;
@@ -103,6 +107,25 @@ impl ProducerStates {
     fn has_open_txn(&self, producer_id: i64, epoch: i16) -> bool {
         let known = self.get(producer_id);
         known.is_some_and(|known| known.epoch == epoch && known.transaction_first_offset.is_some())
+    }
+
+    /// Rejects a duplicate of the batch at offset `original` if the producer has begun another transaction since. After an abort,
+    /// librdkafka gives new records the sequence numbers of unacknowledged ones. Acknowledging them, as Kafka does, would lose them.
+    fn check_retry(&self, header: &BatchHeader, original: i64, admitted: Admitted) -> Result<(), SequenceError> {
+        let is_later_txn = |known: &&ProducerEntry| match known.transaction_first_offset {
+            Some(first) => original < first && admitted != Admitted::Unchecked,
+            None => matches!(admitted, Admitted::Verified(_)),
+        };
+        match self.get(header.producer_id).filter(is_later_txn) {
+            Some(known) if header.is_of_transaction() => Err(SequenceError::OutOfOrderSequence {
+                producer_id: header.producer_id,
+                epoch: header.producer_epoch,
+                found: header.base_sequence,
+                last: known.last_sequence(),
+                last_epoch: known.epoch,
+            }),
+            _ => Ok(()),
+        }
     }
 
     fn check_txn_start(

@@ -64,8 +64,9 @@ class Events(Workload):
         try:
             self._produce(rows, deadline)
             if self.random.random() < 0.2:
-                # An abort would discard unsent records.
-                self._producer.flush(REQUEST_TIMEOUT)
+                # An abort discards queued records, and librdkafka reuses their sequence numbers even if a broker has written them.
+                while self._producer.flush(REQUEST_TIMEOUT):
+                    self.client.back_off("records are unacknowledged", deadline)
                 self._retry(self._producer.abort_transaction, deadline)
                 return False
             is_committing = True

@@ -106,6 +106,21 @@ fn only_first_batch_of_transaction_needs_verification() {
     leader.append(&records(0, 2), Admitted::Unchecked).unwrap();
 }
 
+#[test]
+fn new_transaction_cannot_reuse_sequence_numbers_of_previous_one() {
+    let mut leader = Leader::new(10);
+    let concurrent_retry = Admitted::Verified(leader.guard(0));
+    leader.begin(0, 0).unwrap();
+    let retry = leader.append(&records(0, 0), concurrent_retry);
+    assert!(matches!(retry, Ok(SequenceCheck::Duplicate { base_offset: 0, .. })));
+    leader.append(&marker(0, 0), Admitted::IfOpen).unwrap();
+    let reused = leader.begin(0, 0);
+    assert!(matches!(reused, Err(SequenceError::OutOfOrderSequence { .. })));
+    assert_eq!(leader.begin(0, 1), Ok(SequenceCheck::New));
+    let overtaken = leader.append(&records(0, 0), Admitted::IfOpen);
+    assert!(matches!(overtaken, Err(SequenceError::OutOfOrderSequence { .. })));
+}
+
 /// Whether a batch is rejected if its verification started before the producer's first marker.
 fn rejects_after_marker(between: impl Fn(&mut ProducerStates)) -> bool {
     let mut leader = Leader::new(10);
