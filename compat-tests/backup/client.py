@@ -95,7 +95,7 @@ def transfer(bootstrap: str, count: str) -> None:
                 _insist(lambda: producer.commit_transaction(SECONDS))
                 print(number, flush=True)
                 continue
-            producer.flush(SECONDS)
+            producer.flush()
         except KafkaException as problem:
             if not problem.args[0].txn_requires_abort():
                 raise

@@ -59,7 +59,10 @@ impl Core {
             **member != raft.id && it.recent_active && it.matched >= raft.raft_log.committed && voters.contains(member)
         });
         // With more than three replicas, some followers may have the uncommitted batches, and would be blocked too.
-        if let Some((Reverse(matched), member)) = eligible.map(|(member, it)| (Reverse(it.matched), *member)).max() {
+        // Among equals, avoid the last choice: a follower whose disk hangs does not campaign.
+        let ranked =
+            eligible.map(|(&member, it)| (Reverse(it.matched), stall.successor != (raft.term, member), member));
+        if let Some((Reverse(matched), _, member)) = ranked.max() {
             let entries = self.node.store().last_entry_index() - matched;
             tracing::warn!(target: LOG_TARGET, group = %self.group, entries, "the followers' disks are full; stepping down without the uncommitted entries, so that space can be freed");
             (stall.successor, stall.blocked) = ((raft.term, member), 0);

@@ -97,9 +97,8 @@ fn restarted_replica_knows_previous_membership_change_is_committed() {
     assert!(!recovers_commit_of_first_change(), "the planted bug was not detected");
 }
 
-/// Whether a leader with stalled followers votes for a candidate that lacks its uncommitted entries and `missing`
-/// committed entries.
-fn blocked_leader_votes(sheds_backlog: bool, missing: u64) -> bool {
+/// Returns a leader whose stalled followers have long blocked a journal entry.
+fn blocked_leader() -> (World, u64) {
     let mut world = World::new(3, 3, &[1, 2, 3], Durability::Synced, Faults::NONE);
     world.run_until(500);
     let leader = world.leader().expect("three healthy nodes elect a leader");
@@ -107,6 +106,10 @@ fn blocked_leader_votes(sheds_backlog: bool, missing: u64) -> bool {
     world.on_node(leader, |node| node.replica().unwrap().propose_start(1).unwrap());
     world.run_until(world.now + 1_000);
     world.stop_producers();
+    (world, leader)
+}
+
+fn await_active_followers(world: &mut World, leader: u64) {
     while !world.nodes[leader as usize - 1]
         .replica()
         .unwrap()
@@ -116,6 +119,13 @@ fn blocked_leader_votes(sheds_backlog: bool, missing: u64) -> bool {
     {
         world.run_until(world.now + 20);
     }
+}
+
+/// Whether a leader with stalled followers votes for a candidate that lacks its uncommitted entries and `missing`
+/// committed entries.
+fn blocked_leader_votes(sheds_backlog: bool, missing: u64) -> bool {
+    let (mut world, leader) = blocked_leader();
+    await_active_followers(&mut world, leader);
     let node = &mut world.nodes[leader as usize - 1];
     let Role::Leader(term) = node.role() else {
         unreachable!("it leads")
@@ -153,4 +163,19 @@ fn blocked_leader_votes_only_for_chosen_successor_with_all_committed_entries() {
     assert!(blocked_leader_votes(true, 0));
     assert!(!blocked_leader_votes(true, 1));
     assert!(!blocked_leader_votes(false, 0));
+}
+
+#[test]
+fn blocked_leader_asks_another_follower_if_the_first_does_not_campaign() {
+    let (mut world, leader) = blocked_leader();
+    let mut next_successor = || {
+        world.run_until(world.now + 1_000);
+        await_active_followers(&mut world, leader);
+        let node = &mut world.nodes[leader as usize - 1];
+        node.replica().unwrap().shed_backlog().unwrap();
+        let sent = node.take_outbound();
+        let request = sent.iter().find(|it| it.message.msg_type == MessageType::MsgTimeoutNow);
+        request.expect("the leader asks a follower").message.to
+    };
+    assert_ne!(next_successor(), next_successor());
 }
