@@ -27,6 +27,8 @@ from .nodes import Node
 
 NUMBERS = [1, 2, 3]
 TIMEOUT_SECONDS = 120
+# A starting broker waits this long for its metadata lease.
+FIRST_LEASE_SECONDS = 2
 # Records and rows expire after this time until the change.
 EXPIRY_MS = 2000
 KEYS = [f"key-{number}" for number in range(24)]
@@ -319,6 +321,24 @@ def a_revoked_permission_is_in_force(cluster: Cluster) -> None:
     wait("the node has caught up", lambda: request(cluster.stale, "GET", "/kv/users/ana")[0] == 403)
 
 
+def a_restarted_node_answers_its_first_client(cluster: Cluster) -> None:
+    def is_listening(node: Node) -> bool:
+        with socket.socket() as probe:
+            return probe.connect_ex((host(node.number), CLIENT_PORT)) == 0
+
+    for node in cluster.nodes.values():
+        other = cluster.nodes[node.number % len(NUMBERS) + 1]
+        node.stop()
+        weir(other, f"acl allow * all topic:missed-{node.number}")
+        lease_deadline = time.monotonic() + FIRST_LEASE_SECONDS
+        node.launch()
+        wait("the node listens", lambda node=node: is_listening(node))
+        expect("Kafka at a starting node", answers_kafka(node), True)
+        has_lease = b"\nweir_metadata_confirmed 1" in request(node, "GET", "/metrics", port=ADMIN_PORT)[1]
+        expect("the node has waited for its lease", has_lease or time.monotonic() > lease_deadline, True)
+        cluster.await_whole()
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python3 -m faults.partial_cut", description=__doc__)
     parser.add_argument("--weir", type=Path, default=paths.WEIR, help="the binary (target/release/weir)")
@@ -335,6 +355,7 @@ def main() -> int:
             a_watch_on_an_isolated_node_ends(cluster)
         with running(directory / "authorizer", network, NO_RELAY | AUTHORIZER) as cluster:
             a_revoked_permission_is_in_force(cluster)
+            a_restarted_node_answers_its_first_client(cluster)
     except Failure as failure:
         print(f"partial cut: {failure}\nlogs are in {directory}", file=sys.stderr)
         return 1

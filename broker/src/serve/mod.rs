@@ -62,6 +62,8 @@ use node::{Node, NodeThreads, TopicObserver};
 use ready_line::ReadyLine;
 use sockets::{SocketOptions, bind};
 
+/// Maximum wait at startup for the first metadata lease. There may be no controller.
+const FIRST_LEASE_TIMEOUT: Duration = Duration::from_secs(2);
 /// After this long, a shutdown exits as if the process were killed, which loses no data.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(9_500);
 /// Maximum wait for leadership transfers at shutdown.
@@ -281,6 +283,9 @@ async fn serve(
     let remote_state = remote_state::start(&context, gateways.internal_client());
     let views = BackgroundTask::start(|stop_rx| weir_view_runtime::Views::start(&context, &tables, &metrics, stop_rx));
     watchdog::start(&context, &tables, &metrics);
+    if context.access.is_on() || !node.image().credentials().is_empty() {
+        await_metadata_lease(&node).await;
+    }
     for listener in listeners {
         listener.serve(&server, &authenticators);
     }
@@ -381,6 +386,15 @@ async fn transfer_leadership(node: &Arc<Node>) {
             );
             break;
         }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Until its first lease, a node is stale whenever a peer is ahead of it. With ACLs or stored users it would then disconnect the
+/// clients that have waited for it to start, and franz-go does not retry if its first request gets no response.
+async fn await_metadata_lease(node: &Node) {
+    let started = Instant::now();
+    while (!node.is_metadata_confirmed() || node.is_metadata_stale()) && started.elapsed() < FIRST_LEASE_TIMEOUT {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
