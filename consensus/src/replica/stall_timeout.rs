@@ -58,11 +58,11 @@ impl Core {
         let eligible = raft.prs().iter().filter(|(member, it)| {
             **member != raft.id && it.recent_active && it.matched >= raft.raft_log.committed && voters.contains(member)
         });
-        // With more than three replicas, some followers may have the uncommitted batches, and would be blocked too.
-        // Among equals, avoid the last choice: a follower whose disk hangs does not campaign.
+        // Avoid the last choice: a follower whose disk hangs does not campaign. Then prefer the shortest log: with more
+        // than three replicas, some followers may have the uncommitted batches, and would be blocked too.
         let ranked =
-            eligible.map(|(&member, it)| (Reverse(it.matched), stall.successor != (raft.term, member), member));
-        if let Some((Reverse(matched), _, member)) = ranked.max() {
+            eligible.map(|(&member, it)| (stall.successor != (raft.term, member), Reverse(it.matched), member));
+        if let Some((_, Reverse(matched), member)) = ranked.max() {
             let entries = self.node.store().last_entry_index() - matched;
             tracing::warn!(target: LOG_TARGET, group = %self.group, entries, "the followers' disks are full; stepping down without the uncommitted entries, so that space can be freed");
             (stall.successor, stall.blocked) = ((raft.term, member), 0);

@@ -97,12 +97,16 @@ fn restarted_replica_knows_previous_membership_change_is_committed() {
     assert!(!recovers_commit_of_first_change(), "the planted bug was not detected");
 }
 
-/// Returns a leader whose stalled followers have long blocked a journal entry.
-fn blocked_leader() -> (World, u64) {
-    let mut world = World::new(3, 3, &[1, 2, 3], Durability::Synced, Faults::NONE);
+/// Returns a leader whose followers stalled `interval_ms` apart, and have long blocked a journal entry.
+fn blocked_leader(replicas: u64, interval_ms: u64) -> (World, u64) {
+    let voters: Vec<_> = (1..=replicas).collect();
+    let mut world = World::new(3, replicas, &voters, Durability::Synced, Faults::NONE);
     world.run_until(500);
-    let leader = world.leader().expect("three healthy nodes elect a leader");
-    world.nodes.iter_mut().for_each(|node| node.hangs = node.id != leader);
+    let leader = world.leader().expect("healthy nodes elect a leader");
+    for follower in voters.into_iter().filter(|&id| id != leader) {
+        world.nodes[follower as usize - 1].hangs = true;
+        world.run_until(world.now + interval_ms);
+    }
     world.on_node(leader, |node| node.replica().unwrap().propose_start(1).unwrap());
     world.run_until(world.now + 1_000);
     world.stop_producers();
@@ -124,7 +128,7 @@ fn await_active_followers(world: &mut World, leader: u64) {
 /// Whether a leader with stalled followers votes for a candidate that lacks its uncommitted entries and `missing`
 /// committed entries.
 fn blocked_leader_votes(sheds_backlog: bool, missing: u64) -> bool {
-    let (mut world, leader) = blocked_leader();
+    let (mut world, leader) = blocked_leader(3, 0);
     await_active_followers(&mut world, leader);
     let node = &mut world.nodes[leader as usize - 1];
     let Role::Leader(term) = node.role() else {
@@ -167,15 +171,18 @@ fn blocked_leader_votes_only_for_chosen_successor_with_all_committed_entries() {
 
 #[test]
 fn blocked_leader_asks_another_follower_if_the_first_does_not_campaign() {
-    let (mut world, leader) = blocked_leader();
-    let mut next_successor = || {
-        world.run_until(world.now + 1_000);
-        await_active_followers(&mut world, leader);
-        let node = &mut world.nodes[leader as usize - 1];
-        node.replica().unwrap().shed_backlog().unwrap();
-        let sent = node.take_outbound();
-        let request = sent.iter().find(|it| it.message.msg_type == MessageType::MsgTimeoutNow);
-        request.expect("the leader asks a follower").message.to
-    };
-    assert_ne!(next_successor(), next_successor());
+    // The followers that have all committed entries have logs of equal length, then of different lengths.
+    for (replicas, interval_ms) in [(3, 0), (5, 50)] {
+        let (mut world, leader) = blocked_leader(replicas, interval_ms);
+        let mut next_successor = || {
+            world.run_until(world.now + 1_000);
+            await_active_followers(&mut world, leader);
+            let node = &mut world.nodes[leader as usize - 1];
+            node.replica().unwrap().shed_backlog().unwrap();
+            let sent = node.take_outbound();
+            let request = sent.iter().find(|it| it.message.msg_type == MessageType::MsgTimeoutNow);
+            request.expect("the leader asks a follower").message.to
+        };
+        assert_ne!(next_successor(), next_successor(), "{replicas} replicas");
+    }
 }
