@@ -12,7 +12,7 @@ from .. import aged, batch, bodies
 from ..batch import BASE_TIMESTAMP as BASE
 from ..batch import Record
 from ..bodies import Topic
-from ..connection import ANSWER, Exchange
+from ..connection import ANSWER, Answer, Exchange
 from ..schema import Message
 from ..sequence import sequence
 from ..talk import WAIT_SECONDS, Talk, Unready
@@ -29,6 +29,7 @@ LATER_TIMES = (600, 700, 800, 1000)
 ACTIVE, END = 18, 21
 # For something that must not happen: five task intervals.
 QUIET_SECONDS = 1.0
+REQUEST_TIMED_OUT = 7
 
 
 @sequence("tiered.not_enabled")
@@ -230,7 +231,8 @@ def several_epochs(t: Talk) -> None:
     for age in range(aged.PHASES):
         t.send_until(lambda answer: answer["Topics"][0]["Partitions"][0]["ErrorCode"] == 0, "OffsetForLeaderEpoch",
                      _epoch_end(topic, t.epoch(age)))
-        t.send("ListOffsets", bodies.list_offsets(topic, [0], BASE + age * aged.PHASE_MS))
+        body = bodies.list_offsets(topic, [0], BASE + age * aged.PHASE_MS)
+        t.send_until(lambda answer: _is_comparable(t, answer), "ListOffsets", body)
     t.send("Fetch", bodies.fetch(topic, {0: 4}, LastFetchedEpoch=t.epoch(0), partition_bytes=1))
     _offsets(t, topic, ("earliest", "latest_tiered"))
     _read(t, topic, 0)
@@ -323,7 +325,13 @@ def _alter(t: Talk, topic: Topic, values: dict[str, str]) -> None:
 
 
 def _offset(t: Talk, topic: Topic, timestamp: int, partition: int = 0) -> Message:
-    return t.ask("ListOffsets", bodies.list_offsets(topic, [partition], timestamp))["Topics"][0]["Partitions"][0]
+    body = bodies.list_offsets(topic, [partition], timestamp)
+    return t.ask_until(lambda answer: _is_comparable(t, answer), "ListOffsets", body)["Topics"][0]["Partitions"][0]
+
+
+def _is_comparable(t: Talk, offsets: Answer) -> bool:
+    """Kafka occasionally lets a lookup in a healthy store time out. Weir must not."""
+    return t.target.kind != "kafka" or offsets["Topics"][0]["Partitions"][0]["ErrorCode"] != REQUEST_TIMED_OUT
 
 
 def _await_offset(t: Talk, topic: Topic, name: str, offset: int, partition: int = 0) -> None:

@@ -48,6 +48,9 @@ def _async(cluster: Cluster) -> str:
     consumer = cluster.consumer(group_id=cluster.name("commit-async"),
                                 on_commit=lambda error, parts: answers.append((error, parts[0].offset)))
     consumer.assign([TopicPartition(topic, 0, 0)])
+    if not WITH_KILLS:
+        # Until librdkafka has connected to the coordinator, it defers commits, and later ones can overtake them.
+        _committed(consumer, topic, 1)
     for offset in range(1, 51):
         consumer.commit(offsets=[TopicPartition(topic, 0, offset, f"m{offset}")], asynchronous=True)
 

@@ -79,6 +79,10 @@ fn commit_async(cluster: &Cluster) -> Outcome {
     let group = cluster.name("commit-async");
     cluster.send(&topic, &samples(1, 100, 1), &[])?;
     let consumer = cluster.consumer(&[("group.id", &group)])?;
+    if !with_kills() {
+        // Until librdkafka has connected to the coordinator, it defers commits, and later ones can overtake them.
+        commit(&consumer, &topic, &[(0, 0, "")], CommitMode::Sync)?;
+    }
     for offset in 1..=50 {
         commit(&consumer, &topic, &[(0, offset, "")], CommitMode::Async)?;
     }
