@@ -57,6 +57,8 @@ part_simulations() {
     size WEIR_CLUSTER_SEEDS 40 200
     size WEIR_TRANSACTIONS_SEEDS 10 30
     size WEIR_COMBINED_SEEDS 128 800
+    # Their clock is simulated, so they can yield to tests that have timeouts.
+    renice -n 19 -p $$ >/dev/null
     cargo_test --test simulations
 }
 
