@@ -1,5 +1,6 @@
 //! The `error_code` and `error_message` fields, which many messages of the codec have without a common trait.
 
+use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 
@@ -17,10 +18,26 @@ pub(crate) trait ErrorFields: Default {
     }
 }
 
-/// If `result` is an error, gives it to the items that have none. Returns whether any item has failed.
+/// Whether the failure of a metadata change replaces an item's error code. A node that is not the controller may have stale
+/// metadata, so it must not report whether something exists: clients take that to mean that their change is already in effect.
+pub(crate) fn is_replaced_by(code: i16, failure: &ApiError) -> bool {
+    use ResponseError::{
+        InvalidPartitions, ResourceNotFound, TopicAlreadyExists, UnknownTopicId, UnknownTopicOrPartition,
+    };
+    match ResponseError::try_from_code(code) {
+        None => true,
+        Some(TopicAlreadyExists | UnknownTopicOrPartition | UnknownTopicId | InvalidPartitions | ResourceNotFound) => {
+            failure.error == ResponseError::NotController
+        }
+        Some(_) => false,
+    }
+}
+
+/// If `result` is an error, gives it to the items whose result it replaces. Returns whether any item has failed.
 pub(crate) fn fail_remaining<T: ErrorFields>(items: &mut [T], result: Result<(), ApiError>) -> bool {
     if let Err(error) = result {
-        for (code, message) in items.iter_mut().map(T::error_fields).filter(|(code, _)| **code == 0) {
+        let fields = items.iter_mut().map(T::error_fields);
+        for (code, message) in fields.filter(|(code, _)| is_replaced_by(**code, &error)) {
             (*code, *message) = (error.code(), error.text());
         }
     }

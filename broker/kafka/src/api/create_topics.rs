@@ -18,13 +18,14 @@ use super::metadata_change::{negative_timeout_error, propose, timeout_of};
 use super::throttle::mutations::apply_quota;
 use super::{Context, reply, view_owner};
 use crate::controller::decide::{ApiError, create_topics, failed_topic};
+use crate::error_fields::is_replaced_by;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut body: CreateTopicsRequest = or_close!(request.decode());
     if let Some(error) = negative_timeout_error(body.timeout_ms) {
         let named = |topic: &CreatableTopic| CreatableTopicResult::default().with_name(topic.name.clone());
         let mut response = CreateTopicsResponse::default().with_topics(body.topics.iter().map(named).collect());
-        fail_successful_results(&mut response, &error);
+        fail_unconfirmed_results(&mut response, &error);
         return reply(&request, &response, true);
     }
     let authorizer = context.authorizer(&request);
@@ -40,7 +41,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     Outcome::later(async move {
         let (mut response, result) = change.await_applied(&context.node, timeout_of(body.timeout_ms)).await;
         if let Err(error) = result {
-            fail_successful_results(&mut response, &error);
+            fail_unconfirmed_results(&mut response, &error);
         }
         apply_authorization(context.authorizer(&request), &mut response, refused);
         for topic in &response.topics {
@@ -80,9 +81,13 @@ fn apply_authorization(
     response.topics.extend(refused.into_iter().map(denied));
 }
 
-/// Replaces every successful result with `error`.
-fn fail_successful_results(response: &mut CreateTopicsResponse, error: &ApiError) {
-    for topic in response.topics.iter_mut().filter(|topic| topic.error_code == 0) {
+/// Replaces the successful results with `error`, and those that may come from stale metadata.
+fn fail_unconfirmed_results(response: &mut CreateTopicsResponse, error: &ApiError) {
+    for topic in response
+        .topics
+        .iter_mut()
+        .filter(|topic| is_replaced_by(topic.error_code, error))
+    {
         *topic = failed_topic(&topic.name, error);
     }
 }

@@ -99,7 +99,7 @@ fn created_partition(record: &Record) -> Option<GroupId> {
 
 impl<R> Change<R> {
     /// Waits until the change is committed and applied locally, and its new partitions are writable. Returns the
-    /// response and, on failure, the error that must replace its successful results.
+    /// response and, on failure, the error that must replace its unconfirmed results.
     pub(super) async fn await_applied(self, node: &Node, timeout: Duration) -> (R, Result<(), ApiError>) {
         let end = match self.appended {
             Ok(end) => end,

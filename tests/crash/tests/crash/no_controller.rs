@@ -4,9 +4,15 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use crash_tests::cluster::{Cluster, create_topic};
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{DescribeQuorumRequest, FindCoordinatorRequest, InitProducerIdRequest, MetadataRequest};
+use kafka_protocol::messages::{
+    CreateTopicsRequest, DeleteTopicsRequest, DescribeQuorumRequest, FindCoordinatorRequest, InitProducerIdRequest,
+    MetadataRequest,
+};
 use kafka_protocol::protocol::StrBytes;
 
 /// Each of these requests would wait 3 s or more for a controller if it waited at all.
@@ -79,6 +85,20 @@ fn without_a_controller_a_restarted_broker_serves_and_no_request_blocks() {
     let alter = ["config", "set", "retention.ms=-1", "--topic", "t", "--timeout", "20"];
     let refusal = cluster.run_cli(survivor, &alter).unwrap_err();
     assert!(refusal.contains("NOT_CONTROLLER"), "{refusal}");
+    // A controller that this broker cannot reach could have deleted `t` and created `new`.
+    let existing = CreatableTopic::default()
+        .with_name(StrBytes::from_static_str("t").into())
+        .with_num_partitions(1)
+        .with_replication_factor(1);
+    let created = connection
+        .call(&CreateTopicsRequest::default().with_topics(vec![existing]))
+        .unwrap();
+    assert_eq!(created.topics[0].error_code, ResponseError::NotController.code());
+    let missing = DeleteTopicState::default().with_name(Some(StrBytes::from_static_str("new").into()));
+    let deleted = connection
+        .call(&DeleteTopicsRequest::default().with_topics(vec![missing]))
+        .unwrap();
+    assert_eq!(deleted.responses[0].error_code, ResponseError::NotController.code());
 
     cluster.start_together(&[first, second]);
     cluster.await_healthy();
