@@ -35,7 +35,7 @@ use crate::metadata::topic_name::TRANSACTION_STATE_TOPIC;
 use crate::store::context::NodeContext;
 use crate::store::deferred_removal::Removals;
 use crate::store::dirs::LogDir;
-use crate::store::fault::{FaultKind, PartitionFault};
+use crate::store::fault::PartitionFault;
 use crate::store::flush::{Flusher, Urgency};
 use crate::store::journal::JournalExt;
 use crate::store::partition::open::OpenPartition;
@@ -251,7 +251,8 @@ impl Reconciler {
         self.record_pending_boot_id();
     }
 
-    /// Assigned partitions that could not be opened yet: topic, index and fault.
+    /// Assigned partitions that a fault keeps closed: topic, index and fault. A healthy replica is also missing for a
+    /// moment, while it is replaced with the leader's log or removed, and is not listed.
     pub(crate) fn missing_partitions(&self) -> Vec<(Arc<str>, i32, PartitionFault)> {
         let topics = self.hosted.topics.load_full();
         let image = self.metadata.image_full();
@@ -263,15 +264,9 @@ impl Reconciler {
             .assigned_partitions(&image)
             .filter(|(topic, index, _)| !is_open(topic.id, *index));
         let backoff = self.backoff.lock();
-        let fault = |topic_id, partition| {
-            let known = backoff.open_fault(GroupId { topic_id, partition });
-            known.unwrap_or_else(|| PartitionFault {
-                kind: FaultKind::Unavailable,
-                reason: "it is being opened".to_string(),
-            })
-        };
+        let fault = |topic_id, partition| backoff.open_fault(GroupId { topic_id, partition });
         missing
-            .map(|(topic, index, _)| (topic.name.clone(), index, fault(topic.id, index)))
+            .filter_map(|(topic, index, _)| Some((topic.name.clone(), index, fault(topic.id, index)?)))
             .collect()
     }
 

@@ -24,6 +24,8 @@ pub(crate) struct OpenBackoff {
     reopened: BTreeMap<GroupId, (u32, u64)>,
     /// Partitions that could not be opened.
     unopened: BTreeMap<GroupId, OpenFailure>,
+    /// Replicas that were closed after a failure, and are not open again yet.
+    reopening: BTreeMap<GroupId, PartitionFault>,
 }
 
 struct OpenFailure {
@@ -47,6 +49,7 @@ impl OpenBackoff {
         if allowed {
             *next_ms = now_ms + (INITIAL_BACKOFF_MS << max_doublings.min(*count));
             *count = (*count + 1).min(max_doublings);
+            self.reopening.insert(id, failure.into());
         }
         allowed
     }
@@ -74,6 +77,7 @@ impl OpenBackoff {
 
     /// Records that a partition was opened. Returns whether earlier attempts had failed.
     pub(crate) fn record_success(&mut self, id: GroupId) -> bool {
+        self.reopening.remove(&id);
         self.unopened.remove(&id).is_some()
     }
 
@@ -82,8 +86,10 @@ impl OpenBackoff {
         self.unopened.get(&id).is_none_or(|entry| entry.next_ms <= now_ms)
     }
 
+    /// The fault that keeps a partition closed. One that is only being replaced or removed has none.
     pub(crate) fn open_fault(&self, id: GroupId) -> Option<PartitionFault> {
-        self.unopened.get(&id).map(|entry| entry.fault.clone())
+        let unopened = self.unopened.get(&id).map(|entry| &entry.fault);
+        unopened.or_else(|| self.reopening.get(&id)).cloned()
     }
 
     /// Whether some partition waits to be opened.
@@ -94,6 +100,7 @@ impl OpenBackoff {
     /// Forgets that the partitions of a deleted topic were reopened.
     pub(crate) fn forget_topic(&mut self, topic_id: Uuid) {
         self.reopened.retain(|id, _| id.topic_id != topic_id);
+        self.reopening.retain(|id, _| id.topic_id != topic_id);
     }
 
     /// Drops the failures of partitions that no longer exist.

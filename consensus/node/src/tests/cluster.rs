@@ -1,10 +1,10 @@
 //! Three nodes on simulated disks, driven by one thread, with a network that loses nothing.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::{Buf, BytesMut};
-use consensus::{FOUNDER, RemoteState};
+use consensus::{FOUNDER, Fate, RemoteState};
 use parking_lot::Mutex;
 use remote::simulated::{SimulatedRuntime, SimulatedStore};
 use storage::journal::GroupId;
@@ -33,6 +33,10 @@ struct Cluster {
 impl Cluster {
     /// A cluster with one partition, which node 1 leads.
     fn with_replicas(replicas: &[i32]) -> Self {
+        Self::in_racks(replicas, |_| None)
+    }
+
+    fn in_racks(replicas: &[i32], rack_of: impl Fn(i32) -> Option<String>) -> Self {
         let runtime = SimulatedRuntime::new(1);
         let nodes = BTreeMap::from(NODES.map(|id| {
             let mut options = TestNode::open_options(&cluster_disk(id), 0, Arc::new(RuntimeClock(runtime.clone())));
@@ -50,7 +54,7 @@ impl Cluster {
             epoch: 0,
             incarnation_id: Uuid::max(),
             endpoints: Vec::new(),
-            rack: None,
+            rack: rack_of(id),
             fenced: false,
             directory: Some(Directory {
                 id: Uuid::from_u128(id as u128),
@@ -90,6 +94,24 @@ impl Cluster {
 
     fn partition(&self, node: i32) -> Arc<Partition> {
         self.nodes[&node].topics().partition("t", 0).unwrap()
+    }
+
+    fn set_min_isr(&self, node: i32, count: usize) {
+        let partition = self.partition(node);
+        let mut settings = PartitionSettings::clone(&partition.settings());
+        settings.in_sync.min_replicas = count;
+        partition.set_settings(Arc::new(settings));
+    }
+
+    /// Appends a batch on node 1, and transfers the leadership to node 2 before the batch is committed.
+    fn append_and_transfer_leadership(&self) -> Commit {
+        let leader = self.partition(1);
+        let end = self.nodes[&1].append(&leader, &batch(b"v")).unwrap().end();
+        let commit = Commit::new(leader.clone(), end);
+        assert!(leader.transfer_leader(Some(2), self.now_ms()));
+        self.run_until(|| self.partition(2).is_writable() && !leader.has_reported_leadership());
+        self.run_until(|| leader.fate(end) == Fate::Committed && leader.is_synced_to(end.offset));
+        commit
     }
 
     fn now_ms(&self) -> u64 {
@@ -151,12 +173,30 @@ fn min_isr_of_three_does_not_require_the_tie_breaker() {
     let mut cluster = Cluster::with_tie_breaker();
     cluster.links.retain(|(from, to), _| *from != 3 && *to != 3);
     let leader = cluster.partition(1);
-    let mut settings = PartitionSettings::clone(&leader.settings());
-    settings.in_sync.min_replicas = 3;
-    leader.set_settings(Arc::new(settings));
+    cluster.set_min_isr(1, 3);
     let end = cluster.nodes[&1].append(&leader, &batch(b"v")).unwrap().end();
     let commit = Commit::new(leader, end);
     cluster.run_until(|| commit.is_done());
+}
+
+#[test]
+fn deposed_leader_acknowledges_a_committed_batch_if_a_majority_meets_min_isr() {
+    for (replicas, min_isr, is_acknowledged) in [(&NODES[..], 2, true), (&NODES[..2], 2, true), (&NODES[..], 3, false)]
+    {
+        let cluster = Cluster::with_replicas(replicas);
+        cluster.set_min_isr(1, min_isr);
+        let commit = cluster.append_and_transfer_leadership();
+        assert_eq!(commit.is_done(), is_acknowledged, "{min_isr} of {replicas:?}");
+    }
+}
+
+#[test]
+fn deposed_leader_acknowledges_a_committed_batch_that_is_in_both_racks() {
+    let cluster = Cluster::in_racks(&NODES, |node| Some(format!("rack-{}", node % 2)));
+    cluster.commit(move_replicas(&cluster.nodes[&1].image(), GROUP, &NODES, Some(3)));
+    assert!(cluster.nodes[&1].image().tie_breaker_shares_rack(GROUP));
+    cluster.set_min_isr(1, 2);
+    assert!(cluster.append_and_transfer_leadership().is_done());
 }
 
 #[test]
@@ -237,4 +277,29 @@ fn observer_releases_a_superseded_replica() {
     cluster.commit(record);
     cluster.run_until(|| !released.0.lock().is_empty());
     assert_eq!(*released.0.lock(), [member]);
+}
+
+#[test]
+fn replica_that_moves_away_is_not_reported_as_faulty() {
+    /// Asks for the problems after the replica is closed, while the published image still assigns it.
+    struct Problems(Weak<Node>, Mutex<Option<Vec<(String, String)>>>);
+
+    impl TopicObserver for Problems {
+        fn opened(&self, _: &Arc<Partition>) {}
+
+        fn removed(&self, _: &str, _: Uuid) {}
+
+        fn reassigned(&self, _: &Partition) {
+            *self.1.lock() = Some(self.0.upgrade().unwrap().troubled());
+        }
+
+        fn configured(&self, _: &image::Image) {}
+    }
+
+    let cluster = Cluster::with_replicas(&NODES);
+    let problems = Arc::new(Problems(Arc::downgrade(&cluster.nodes[&3]), Mutex::default()));
+    cluster.nodes[&3].set_observer(problems.clone());
+    cluster.commit(move_replicas(&cluster.nodes[&1].image(), GROUP, &[1, 2], None));
+    cluster.run_until(|| problems.1.lock().is_some());
+    assert_eq!(*problems.1.lock(), Some(Vec::new()));
 }

@@ -7,7 +7,7 @@ mod tie_breaker;
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use consensus::{BatchEnd, Follower};
+use consensus::{BatchEnd, Follower, Role};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -132,7 +132,15 @@ impl Partition {
         }
         let required = self.min_replicas();
         let quorum = self.replication.in_sync.quorum.load(Ordering::Relaxed).max(1);
-        required <= quorum || self.lock_replica().is_held_by(end.offset, required)
+        if required <= quorum {
+            return true;
+        }
+        let replica = self.lock_replica();
+        match replica.role() {
+            Role::Leader(_) => replica.is_held_by(end.offset, required),
+            // A deposed leader has lost the followers' progress, but the commit itself proves a majority.
+            _ => required <= replica.membership().quorum(),
+        }
     }
 
     /// Waits until a batch meets `min.insync.replicas`. Returns `false` if the ISR is too small or leadership is lost.

@@ -86,7 +86,12 @@ impl Partition {
         let in_sync = self.replication.in_sync.tie_breaker.listed_in_sync.load(Relaxed);
         let wanted = self.min_replicas().max(in_sync).min(LISTED_REPLICA_COUNT);
         let counts = |member| node_of(member) != Some(uncounted);
-        Some(wanted < LISTED_REPLICA_COUNT || self.lock_replica().is_held_by_some(end.offset, wanted, counts))
+        if wanted < LISTED_REPLICA_COUNT || self.lock_replica().is_held_by_some(end.offset, wanted, counts) {
+            return Some(true);
+        }
+        // A deposed leader has lost the followers' progress, but its successor has every committed batch.
+        let is_other_listed = |(leader, _)| leader != uncounted && Some(leader) != node_of(self.member);
+        Some(self.known_leader().is_some_and(is_other_listed) && counts(self.member) && self.is_synced_to(end.offset))
     }
 
     /// On the leader, counts the listed replicas in the ISR. Writes do not wait for one that has disconnected or whose
