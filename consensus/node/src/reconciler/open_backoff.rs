@@ -124,6 +124,16 @@ mod tests {
     }
 
     #[test]
+    fn only_a_failed_replica_has_a_fault_while_it_is_reopened() {
+        let (mut backoff, failure) = (OpenBackoff::default(), ReplicaError::Panicked("broken".to_owned()));
+        assert!(backoff.try_reopen(ID, &failure, 0));
+        assert_eq!(backoff.open_fault(ID), Some((&failure).into()));
+        backoff.record_success(ID);
+        backoff.mark_reopened(ID);
+        assert_eq!(backoff.open_fault(ID), None);
+    }
+
+    #[test]
     fn backoff_resets_after_an_hour_without_failures() {
         let (mut backoff, failure) = (OpenBackoff::default(), ReplicaError::Panicked("broken".to_owned()));
         for now_ms in [0, 1_000, 3_000, 2 * RESET_AFTER_MS, 2 * RESET_AFTER_MS + 1_000] {

@@ -29,10 +29,10 @@ fn topic_name(topic: &'static str) -> TopicName {
     TopicName(StrBytes::from_static_str(topic))
 }
 
-fn reassign(cluster: &Cluster, replicas: &[i32]) {
+pub(crate) fn reassign(cluster: &Cluster, topic: &'static str, replicas: &[i32]) {
     let replicas = replicas.iter().copied().map(BrokerId).collect();
     let partition = ReassignablePartition::default().with_replicas(Some(replicas));
-    let topic = ReassignableTopic::default().with_name(topic_name(TOPIC));
+    let topic = ReassignableTopic::default().with_name(topic_name(topic));
     let request =
         AlterPartitionReassignmentsRequest::default().with_topics(vec![topic.with_partitions(vec![partition])]);
     cluster.wait_until("the reassignment is accepted", || {
@@ -42,8 +42,8 @@ fn reassign(cluster: &Cluster, replicas: &[i32]) {
     });
 }
 
-fn await_replicas(cluster: &Cluster, replicas: &[i32]) {
-    cluster.await_topic(1, TOPIC, "the reassignment completes", |topic| {
+pub(crate) fn await_replicas(cluster: &Cluster, topic: &str, replicas: &[i32]) {
+    cluster.await_topic(1, topic, "the reassignment completes", |topic| {
         let partition = &topic.partitions[0];
         partition.replica_nodes == replicas && partition.isr_nodes.len() == replicas.len()
     });
@@ -82,8 +82,8 @@ fn retry_cli(cluster: &Cluster, arguments: &[&str]) {
 fn segment_transfer_is_throttled_and_resumes_after_leader_restart() {
     let mut cluster = Cluster::start(3, short_intervals);
     create_topic(cluster.any_addr(), TOPIC, (1, 1), &[("retention.ms", "-1")]);
-    reassign(&cluster, &[2]);
-    await_replicas(&cluster, &[2]);
+    reassign(&cluster, TOPIC, &[2]);
+    await_replicas(&cluster, TOPIC, &[2]);
     let identity = cluster.new_producer();
     let batch = |number: u64| {
         let first = number * u64::from(BATCH_LEN);
@@ -124,7 +124,7 @@ fn segment_transfer_is_throttled_and_resumes_after_leader_restart() {
         ],
     );
     let begun = Instant::now();
-    reassign(&cluster, &[3]);
+    reassign(&cluster, TOPIC, &[3]);
     let has = cluster.wait_until("the transfer has started", || {
         let has = log_size(&coming);
         (has > 2 * THROTTLE_RATE).then_some(has).ok_or(format!("{has} bytes"))
@@ -153,7 +153,7 @@ fn segment_transfer_is_throttled_and_resumes_after_leader_restart() {
             "follower.replication.throttled.replicas",
         ],
     );
-    await_replicas(&cluster, &[3]);
+    await_replicas(&cluster, TOPIC, &[3]);
     assert!(batches(&new) == written && !coming.exists());
     // The new replica has the producer state, so it deduplicates a retry.
     assert_eq!(

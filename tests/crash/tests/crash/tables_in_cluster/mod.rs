@@ -3,6 +3,7 @@
 //!
 //! `WEIR_TABLE_KILLS` sets the number of kills.
 
+mod moves;
 mod redis;
 mod transactions;
 
