@@ -149,12 +149,27 @@ impl Image {
     /// Whether a partition's listed replicas are in two racks, and its tie-breaker is in one of them. A majority can then be in a single
     /// rack, so the tie-breaker's copy does not make up for a listed one.
     pub fn tie_breaker_shares_rack(&self, group: GroupId) -> bool {
-        let Some(partition) = self.tie_breaker(group).and_then(|_| self.partition(group)) else {
-            return false;
-        };
-        let mut racks = partition.target().map(|node| self.broker(node)?.rack.as_deref());
-        match [(); 3].map(|()| racks.next().flatten()) {
-            [Some(first), Some(second), Some(third)] => first != second && (third == first || third == second),
+        let tie_breaker = self.tie_breaker(group);
+        tie_breaker.is_some_and(|node| self.shares_rack(group, node))
+    }
+
+    /// The replicas whose copies do not count towards `min.insync.replicas`: the tie-breaker, and a former one that is being removed,
+    /// if they [share a rack](Image::tie_breaker_shares_rack).
+    #[doc(hidden)]
+    pub fn uncounted_replicas(&self, group: GroupId) -> Vec<i32> {
+        let tie_breaker = self.tie_breaker(group);
+        let partition = tie_breaker.and_then(|_| self.partition(group));
+        let replicas = partition.into_iter().flat_map(|it| it.replicas.iter().copied());
+        let unlisted = replicas.filter(|node| Some(*node) == tie_breaker || self.is_unlisted(group, *node));
+        unlisted.filter(|node| self.shares_rack(group, *node)).collect()
+    }
+
+    /// Whether the first two replicas of the target are in different racks, and `node` is in one of them.
+    fn shares_rack(&self, group: GroupId, node: i32) -> bool {
+        let rack_of = |node| self.broker(node)?.rack.as_deref();
+        let mut listed = self.partition(group).into_iter().flat_map(Partition::target);
+        match [listed.next(), listed.next(), Some(node)].map(|node| rack_of(node?)) {
+            [Some(first), Some(second), Some(rack)] => first != second && (rack == first || rack == second),
             _ => false,
         }
     }

@@ -200,6 +200,26 @@ fn deposed_leader_acknowledges_a_committed_batch_that_is_in_both_racks() {
 }
 
 #[test]
+fn tie_breaker_that_is_being_replaced_does_not_count_as_the_second_rack() {
+    let mut cluster = Cluster::in_racks(&NODES, |node| Some(format!("rack-{}", node % 2)));
+    let image = || cluster.nodes[&1].image();
+    cluster.commit(move_replicas(&image(), GROUP, &NODES, Some(3)));
+    // The new tie-breaker does not run, so the reassignment stays in progress.
+    let mut absent = image().broker(3).unwrap().clone();
+    (absent.id, absent.directory) = (5, None);
+    cluster.commit([absent.record()]);
+    cluster.commit(move_replicas(&image(), GROUP, &[1, 2, 5], Some(5)));
+    cluster.set_min_isr(1, 2);
+    cluster.links.retain(|(from, to), _| *from != 2 && *to != 2);
+    let leader = cluster.partition(1);
+    let end = cluster.nodes[&1].append(&leader, &batch(b"v")).unwrap().end();
+    let commit = Commit::new(leader.clone(), end);
+    cluster.run_until(|| leader.fate(end) == Fate::Committed && leader.is_synced_to(end.offset));
+    cluster.run_until(|| leader.lacks_replicas());
+    assert!(!commit.is_done());
+}
+
+#[test]
 fn leader_sends_its_remote_pointer_to_a_follower_with_a_full_disk() {
     let cluster = Cluster::with_replicas(&NODES);
     cluster.nodes[&1].start_tiering(RemoteStorage {

@@ -330,6 +330,24 @@ fn growing_internal_topic_promotes_its_tie_breaker() {
 }
 
 #[test]
+fn tie_breaker_in_a_listed_rack_does_not_count_while_it_is_moved() {
+    for (racks, uncounted) in [([0, 1, 0, 1], &[3, 4][..]), ([0, 1, 0, 2], &[3]), ([0, 1, 2, 0], &[4])] {
+        let mut cluster = Cluster::with_racks(&racks.map(Some));
+        cluster.add_topic(
+            ID,
+            vec![Record::Partition(
+                Partition::created(&[1, 2, 3], &[1, 2, 3]).record(ID, 0),
+            )],
+        );
+        cluster.apply(move_replicas(&cluster.0, GROUP, &[1, 2, 3], Some(3)));
+        cluster.apply(move_replicas(&cluster.0, GROUP, &[1, 2, 4], Some(4)));
+        let mut found = cluster.0.uncounted_replicas(GROUP);
+        found.sort_unstable();
+        assert_eq!(found, uncounted, "{racks:?}");
+    }
+}
+
+#[test]
 fn tie_breaker_shares_rack_only_if_listed_replicas_span_two_racks() {
     for (racks, shares) in [([0, 1, 2], false), ([0, 1, 0], true), ([0, 0, 0], false)] {
         let mut cluster = Cluster::with_racks(&racks.map(Some));

@@ -118,7 +118,7 @@ impl Partition {
     /// Whether the ISR is exactly as large as acks=all requires. `copies` counts the replicas and the tie-breaker.
     #[doc(hidden)]
     pub fn is_at_min_isr(&self, copies: usize) -> bool {
-        let counted = copies.saturating_sub(self.node_excluded_from_min_isr().is_some().into());
+        let counted = copies.saturating_sub(self.uncounted_nodes().len());
         self.replication.in_sync.count.load(Ordering::Relaxed).min(counted) == self.min_replicas().min(counted)
     }
 
@@ -279,12 +279,10 @@ impl Partition {
         nodes.sort_unstable();
         // A new leader has not heard from all followers yet, and must not reject writes because of that.
         let is_new = now_ms < state.since_ms + FOLLOWER_TIMEOUT_MS;
-        let uncounted = self
-            .node_excluded_from_min_isr()
-            .is_some_and(|node| nodes.contains(&node));
+        let uncounted = self.uncounted_nodes().iter().filter(|it| nodes.contains(it)).count();
         self.update_listed_in_sync(own_node, &nodes, now_ms);
         let count = match nodes.len() {
-            count if count <= state.followers.len() && !is_new => count - usize::from(uncounted),
+            count if count <= state.followers.len() && !is_new => count - uncounted,
             _ => ALL_REPLICAS,
         };
         in_sync.count.store(count, Ordering::Relaxed);

@@ -3,7 +3,7 @@
 //! `min.insync.replicas` counts copies, the tie-breaker's included, and is capped at the two that clients see. A tie-breaker that
 //! [shares a rack](Image::tie_breaker_shares_rack) does not count: a write then also waits for the listed replicas, as in Kafka.
 
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicI32, AtomicUsize, Ordering::Relaxed};
 
 use consensus::{BatchEnd, node_of};
 use parking_lot::Mutex;
@@ -23,7 +23,8 @@ const HAND_BACK_PAUSE_MS: u64 = 5_000;
 #[derive(Debug)]
 pub(super) struct TieBreaker {
     node: AtomicI32,
-    shares_rack: AtomicBool,
+    /// See [`Image::uncounted_replicas`].
+    uncounted: Mutex<Vec<i32>>,
     /// On the leader: the number of connected in-sync replicas, including the leader but never the tie-breaker.
     listed_in_sync: AtomicUsize,
     /// The last leader on another node.
@@ -44,7 +45,7 @@ impl Default for TieBreaker {
     fn default() -> Self {
         TieBreaker {
             node: AtomicI32::new(NO_NODE),
-            shares_rack: AtomicBool::new(false),
+            uncounted: Mutex::default(),
             listed_in_sync: AtomicUsize::new(0),
             previous_leader: AtomicI32::new(NO_NODE),
             hand_back: Mutex::default(),
@@ -55,18 +56,18 @@ impl Default for TieBreaker {
 impl Partition {
     pub(crate) fn update_tie_breaker(&self, image: &Image) {
         let state = &self.replication.in_sync.tie_breaker;
+        *state.uncounted.lock() = image.uncounted_replicas(self.id);
         state.node.store(image.tie_breaker(self.id).unwrap_or(NO_NODE), Relaxed);
-        state.shares_rack.store(image.tie_breaker_shares_rack(self.id), Relaxed);
     }
 
     pub(crate) fn tie_breaker(&self) -> Option<i32> {
         Some(self.replication.in_sync.tie_breaker.node.load(Relaxed)).filter(|node| *node != NO_NODE)
     }
 
-    /// The tie-breaker, if its copy does not count towards `min.insync.replicas`.
-    pub(super) fn node_excluded_from_min_isr(&self) -> Option<i32> {
-        let shares_rack = self.replication.in_sync.tie_breaker.shares_rack.load(Relaxed);
-        self.tie_breaker().filter(|_| shares_rack)
+    /// The nodes whose copies do not count towards `min.insync.replicas`.
+    pub(super) fn uncounted_nodes(&self) -> Vec<i32> {
+        let uncounted = &self.replication.in_sync.tie_breaker.uncounted;
+        self.tie_breaker().map_or(Vec::new(), |_| uncounted.lock().clone())
     }
 
     /// `min.insync.replicas`, as it applies to this partition.
@@ -79,18 +80,18 @@ impl Partition {
     /// Whether enough listed replicas have a committed batch. `None` unless a tie-breaker is excluded from
     /// `min.insync.replicas`.
     pub(super) fn is_on_listed_replicas(&self, end: BatchEnd) -> Option<bool> {
-        let uncounted = self.node_excluded_from_min_isr()?;
-        if Defect::AckedInOneRack.is_planted() {
+        let uncounted = self.uncounted_nodes();
+        if uncounted.is_empty() || Defect::AckedInOneRack.is_planted() {
             return None;
         }
         let in_sync = self.replication.in_sync.tie_breaker.listed_in_sync.load(Relaxed);
         let wanted = self.min_replicas().max(in_sync).min(LISTED_REPLICA_COUNT);
-        let counts = |member| node_of(member) != Some(uncounted);
+        let counts = |member| node_of(member).is_none_or(|node| !uncounted.contains(&node));
         if wanted < LISTED_REPLICA_COUNT || self.lock_replica().is_held_by_some(end.offset, wanted, counts) {
             return Some(true);
         }
         // A deposed leader has lost the followers' progress, but its successor has every committed batch.
-        let is_other_listed = |(leader, _)| leader != uncounted && Some(leader) != node_of(self.member);
+        let is_other_listed = |(leader, _)| !uncounted.contains(&leader) && Some(leader) != node_of(self.member);
         Some(self.known_leader().is_some_and(is_other_listed) && counts(self.member) && self.is_synced_to(end.offset))
     }
 
@@ -101,8 +102,11 @@ impl Partition {
         let peers = &self.replication.peers;
         let connected = peers.connected();
         let can_write = |node: i32| connected.contains(&node) && !peers.full_disks.contains(node, now_ms);
-        let counts = |node: &&i32| **node != tie_breaker && (**node == own_node || can_write(**node));
-        let count = in_sync.iter().filter(counts).count();
+        let uncounted = self.uncounted_nodes();
+        let listed = in_sync
+            .iter()
+            .filter(|node| **node != tie_breaker && !uncounted.contains(node));
+        let count = listed.filter(|node| **node == own_node || can_write(**node)).count();
         self.replication
             .in_sync
             .tie_breaker
