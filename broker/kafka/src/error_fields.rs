@@ -18,8 +18,9 @@ pub(crate) trait ErrorFields: Default {
     }
 }
 
-/// Whether the failure of a metadata change replaces an item's error code. A node that is not the controller may have stale
-/// metadata, so it must not report whether something exists: clients take that to mean that their change is already in effect.
+/// Whether the failure of a metadata change replaces an item's error code. The metadata may be stale on a node that is not the
+/// controller, and uncommitted after a timeout. Neither may report whether something exists: clients take that to mean that their
+/// change is already in effect.
 pub(crate) fn is_replaced_by(code: i16, failure: &ApiError) -> bool {
     use ResponseError::{
         InvalidPartitions, ResourceNotFound, TopicAlreadyExists, UnknownTopicId, UnknownTopicOrPartition,
@@ -27,7 +28,10 @@ pub(crate) fn is_replaced_by(code: i16, failure: &ApiError) -> bool {
     match ResponseError::try_from_code(code) {
         None => true,
         Some(TopicAlreadyExists | UnknownTopicOrPartition | UnknownTopicId | InvalidPartitions | ResourceNotFound) => {
-            failure.error == ResponseError::NotController
+            matches!(
+                failure.error,
+                ResponseError::NotController | ResponseError::RequestTimedOut
+            )
         }
         Some(_) => false,
     }

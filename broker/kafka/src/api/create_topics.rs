@@ -81,7 +81,7 @@ fn apply_authorization(
     response.topics.extend(refused.into_iter().map(denied));
 }
 
-/// Replaces the successful results with `error`, and those that may come from stale metadata.
+/// Replaces the successful results with `error`, and those that may come from stale or uncommitted metadata.
 fn fail_unconfirmed_results(response: &mut CreateTopicsResponse, error: &ApiError) {
     for topic in response
         .topics

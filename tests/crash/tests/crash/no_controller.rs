@@ -1,4 +1,4 @@
-//! A four-broker cluster without a controller, because two of the three metadata voters are down.
+//! A cluster without a working controller, because two of the three metadata voters are down.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -11,20 +11,24 @@ use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
     CreateTopicsRequest, DeleteTopicsRequest, DescribeQuorumRequest, FindCoordinatorRequest, InitProducerIdRequest,
-    MetadataRequest,
+    MetadataRequest, describe_quorum_response,
 };
 use kafka_protocol::protocol::StrBytes;
 
 /// Each of these requests would wait 3 s or more for a controller if it waited at all.
 const REQUESTS: u32 = 20;
 
-fn voters(cluster: &Cluster) -> Vec<i32> {
+fn quorum(cluster: &Cluster) -> describe_quorum_response::PartitionData {
     let topic = TopicData::default()
         .with_topic_name(StrBytes::from_static_str("__cluster_metadata").into())
         .with_partitions(vec![PartitionData::default()]);
     let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
     let answer = cluster.connect(1).call(&request).unwrap();
-    let voters = &answer.topics[0].partitions[0].current_voters;
+    answer.topics[0].partitions[0].clone()
+}
+
+fn voters(cluster: &Cluster) -> Vec<i32> {
+    let voters = quorum(cluster).current_voters;
     voters.iter().map(|voter| voter.replica_id.0).collect()
 }
 
@@ -107,4 +111,34 @@ fn without_a_controller_a_restarted_broker_serves_and_no_request_blocks() {
     }
     cluster.wait_until("a metadata change succeeds", || cluster.run_cli(survivor, &alter));
     cluster.stop();
+}
+
+#[test]
+fn controller_without_a_majority_does_not_report_an_uncommitted_topic() {
+    let mut cluster = Cluster::start(3, |_| Vec::new());
+    cluster.await_healthy();
+    let controller = cluster.wait_until("all three nodes vote", || {
+        let quorum = quorum(&cluster);
+        let is_complete = quorum.current_voters.len() == 3;
+        is_complete
+            .then_some(quorum.leader_id.0)
+            .ok_or_else(|| format!("{quorum:?}"))
+    });
+    let mut connection = cluster.connect(controller);
+    let topic = CreatableTopic::default()
+        .with_name(StrBytes::from_static_str("t").into())
+        .with_num_partitions(1)
+        .with_replication_factor(1);
+    let request = CreateTopicsRequest::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(100);
+    (1..=3)
+        .filter(|node| *node != controller)
+        .for_each(|node| cluster.kill(node));
+    for _ in 0..2 {
+        let code = connection.call(&request).unwrap().topics[0].error_code;
+        let expected = [ResponseError::RequestTimedOut, ResponseError::NotController];
+        assert!(expected.map(|it| it.code()).contains(&code), "{code}");
+    }
+    cluster.kill(controller);
 }
