@@ -311,7 +311,12 @@ fn check_partitions(facts: &Facts) -> Vec<Finding> {
 fn check_partition(facts: &Facts, topic: &str, partition: &Partition) -> Option<Finding> {
     let name = (topic.to_owned(), partition.index);
     let (in_sync, replicas) = (partition.isr.len(), partition.replicas.len());
-    let min_isr = facts.min_isr.get(topic).copied().unwrap_or(0).min(replicas);
+    let tie_breaker = facts.tie_breakers.get(&name);
+    // With a tie-breaker the limit is the two listed replicas, also during a reassignment.
+    let limit = tie_breaker
+        .filter(|it| it.broker.is_some())
+        .map_or(replicas, |it| it.listed.len());
+    let min_isr = facts.min_isr.get(topic).copied().unwrap_or(0).min(limit);
     let finding = |severity, kind: &str, detail: String, step: &str| {
         Some(Finding {
             topic: Some(topic.to_owned()),
@@ -358,7 +363,6 @@ fn check_partition(facts: &Facts, topic: &str, partition: &Partition) -> Option<
         let step = step.unwrap_or_else(|| "check the leader's log".to_owned());
         return finding(Severity::Problem, "unavailable", detail, &step);
     }
-    let tie_breaker = facts.tie_breakers.get(&name);
     // A tie-breaker that leads appears in the ISR in place of an assigned in-sync replica.
     if in_sync + usize::from(tie_breaker.is_some_and(|it| it.is_in_sync && it.counts)) < min_isr {
         let detail = format!("{in_sync} of {replicas} replicas are in sync, but acks=all requires {min_isr}");
@@ -468,6 +472,14 @@ mod tests {
         assert_eq!(found(&[1, 2], Some((false, true))), ["not_in_sync"]);
         assert_eq!(found(&[1], Some((true, true))), ["not_in_sync"]);
         assert_eq!(found(&[1], Some((true, false))), ["below_min_isr"]);
+
+        let mut moving = pair(&[1, 2]);
+        moving.replicas.push(4);
+        let mut facts = healthy(vec![moving]);
+        facts.min_isr.insert("t".to_owned(), 3);
+        let state = client::admin::TieBreakerState::new(Some(3), vec![1, 4]);
+        facts.tie_breakers.insert(("t".to_owned(), 0), state);
+        assert!(kinds(&facts).iter().all(|(_, kind, _)| kind != "below_min_isr"));
     }
 
     fn kinds(facts: &Facts) -> Vec<(Severity, String, String)> {

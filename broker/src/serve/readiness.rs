@@ -74,7 +74,7 @@ impl Readiness for NodeReadiness {
                     word: "leaderless",
                     topic: partition.topic.to_string(),
                     partition: partition.id.partition,
-                    reason: "a majority of its replicas is unreachable".to_owned(),
+                    reason: "an election is in progress, or a majority of its replicas is unreachable".to_owned(),
                 });
             } else {
                 report.waiting_for = Some(format!("{partition} has no leader yet"));
