@@ -68,6 +68,9 @@ const FIRST_LEASE_TIMEOUT: Duration = Duration::from_secs(2);
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(9_500);
 /// Maximum wait for leadership transfers at shutdown.
 const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for the other nodes to learn the new leaders too, and for the writes that they have already forwarded to arrive. A write
+/// that arrives while its connection closes has an unknown outcome.
+const REROUTE_TIME: Duration = Duration::from_millis(250);
 /// Maximum wait at shutdown if Raft groups with two voters must also demote this node's replicas.
 const DEMOTION_TIMEOUT: Duration = Duration::from_secs(4);
 /// Requests in flight may run until this long after the signal. The remaining time is for syncing the logs.
@@ -376,8 +379,13 @@ async fn transfer_leadership(node: &Arc<Node>) {
     let started = Instant::now();
     let mut demotions = node.begin_demotions();
     let mut remaining = node.begin_hand_over();
-    while node.hand_over(&mut remaining) && started.elapsed() < LEADER_TRANSFER_TIMEOUT {
+    let mut has_transferred = false;
+    while (node.hand_over(&mut remaining) || awaits_new_leaders(node)) && started.elapsed() < LEADER_TRANSFER_TIMEOUT {
+        has_transferred = true;
         tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    if has_transferred {
+        tokio::time::sleep(REROUTE_TIME).await;
     }
     while node.awaits_demotions(&mut demotions) {
         if started.elapsed() >= DEMOTION_TIMEOUT {
@@ -388,6 +396,17 @@ async fn transfer_leadership(node: &Arc<Node>) {
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
+}
+
+/// Whether other nodes may still forward writes to this node, for a partition whose new leader has not announced itself.
+fn awaits_new_leaders(node: &Node) -> bool {
+    let (topics, leaders) = (node.topics().load_full(), node.peers().leaders());
+    let mut followed = topics.partitions().filter(|it| it.leader_epoch().is_none());
+    followed.any(|it| {
+        leaders
+            .of(it.id)
+            .is_some_and(|known| known.node_id == node.meta().node_id)
+    })
 }
 
 /// Until its first lease, a node is stale whenever a peer is ahead of it. With ACLs or stored users it would then disconnect the
