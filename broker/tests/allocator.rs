@@ -1,0 +1,42 @@
+//! The binary's allocator. The test measures the whole process, so it has one to itself.
+
+#![cfg(target_os = "linux")]
+
+#[path = "../src/allocator.rs"]
+mod allocator;
+
+use std::hint::black_box;
+use std::time::Duration;
+
+use allocator::Allocator;
+
+const INTERVAL: Duration = Duration::from_millis(100);
+
+#[global_allocator]
+static ALLOCATOR: Allocator = Allocator {
+    collection_interval: INTERVAL,
+};
+
+fn anonymous_mib() -> usize {
+    let status = std::fs::read_to_string("/proc/self/status").expect("Linux has this file");
+    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
+    let kib = line.and_then(|line| line.split_whitespace().next()?.parse::<usize>().ok());
+    kib.expect("the file has this field") >> 10
+}
+
+#[test]
+fn thread_returns_the_memory_of_block_sizes_that_it_no_longer_uses() {
+    Allocator::configure();
+    rustix::thread::disable_transparent_huge_pages(true).unwrap();
+    let before = anonymous_mib();
+    // About 3 MiB of each size, which leaves its page partly empty.
+    let sizes = [96, 112, 128, 160, 192, 224, 256, 320, 384, 448].map(|kib: usize| kib << 10);
+    let blocks = sizes.map(|size| vec![vec![1_u8; size]; (3 << 20) / size]);
+    assert!(anonymous_mib() >= before + 20);
+    std::thread::spawn(move || drop(black_box(blocks))).join().unwrap();
+
+    std::thread::sleep(INTERVAL);
+    black_box(vec![1_u8; 8 << 10]);
+    let after = anonymous_mib();
+    assert!(after <= before + 10, "{before} MiB grew to {after} MiB");
+}
