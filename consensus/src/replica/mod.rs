@@ -181,6 +181,7 @@ pub(crate) struct Core {
     journaled_commit: u64,
     /// Ticks since an entry was last applied.
     idle_ticks: usize,
+    ticks_since_shrink: usize,
     uncommitted_bytes: u64,
     max_uncommitted_bytes: u64,
     /// Flushes in progress, oldest first.
@@ -355,6 +356,7 @@ impl Replica {
             applied,
             journaled_commit: 0,
             idle_ticks: 0,
+            ticks_since_shrink: 0,
             uncommitted_bytes: 0,
             max_uncommitted_bytes: open.max_uncommitted_bytes,
             flushes: VecDeque::new(),
@@ -442,7 +444,7 @@ impl Replica {
         self.with_core(|core| {
             core.check_stalls()?;
             core.tick_cache();
-            core.evict_entries_if_idle();
+            core.release_unused_memory();
             core.retry_due = true;
             if core.node.raft.state == StateRole::Leader || core.is_persisted() {
                 core.tick_fast_election();

@@ -17,6 +17,8 @@ const ENTRIES_KEPT_FOR_FOLLOWERS: usize = 256;
 /// Entries kept after [`IDLE_TICKS`] without a commit. By then all live followers have caught up.
 const ENTRIES_KEPT_WHEN_IDLE: usize = 4;
 const IDLE_TICKS: usize = 100;
+/// A busy replica shrinks its buffers this often, so that they do not keep the size of its largest catch-up.
+const SHRINK_TICKS: usize = 100;
 
 impl Core {
     /// Runs until Raft has no Ready left, and nothing more can be written or reported as persisted.
@@ -257,19 +259,33 @@ impl Core {
     }
 
     /// Call on each tick.
-    pub(super) fn evict_entries_if_idle(&mut self) {
+    pub(super) fn release_unused_memory(&mut self) {
         self.idle_ticks = self.idle_ticks.saturating_add(1);
+        self.ticks_since_shrink += 1;
         if self.idle_ticks == IDLE_TICKS {
             let applied = self.applied;
             self.raft_log().evict_applied_entries(applied, ENTRIES_KEPT_WHEN_IDLE);
-            self.raft_log().shrink_cache();
+        }
+        if self.idle_ticks == IDLE_TICKS || self.ticks_since_shrink >= SHRINK_TICKS {
+            self.shrink_buffers();
         }
     }
 
     /// Shrinks the entry cache immediately, for a replica that will get no more ticks.
     pub(super) fn evict_entries_now(&mut self) {
         self.idle_ticks = self.idle_ticks.max(IDLE_TICKS - 1);
-        self.evict_entries_if_idle();
+        self.release_unused_memory();
+    }
+
+    fn shrink_buffers(&mut self) {
+        self.ticks_since_shrink = 0;
+        self.raft_log().shrink_cache();
+        self.node.raft.raft_log.unstable.entries.shrink_to_fit();
+        self.unpersisted.shrink_to_fit();
+        self.proposed.shrink_to_fit();
+        self.queued.shrink_to_fit();
+        self.outbound.shrink_to_fit();
+        self.awaiting_hard_state.shrink_to_fit();
     }
 
     /// Asserts that the log is durable up to the new high watermark `end`, on which acks=all and consumers rely.

@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use super::parts;
 use crate::peers::socket::PeerSocket;
 
-/// A buffer that has grown beyond this is freed after use.
-const MAX_RETAINED_BUFFER: usize = 4 << 20;
+/// The buffer is freed this often, so that it does not keep the size of the largest burst.
+const BUFFER_LIFETIME: Duration = Duration::from_secs(10);
 /// Messages closer together than this go through the sender thread, whose wake-up delay batches them.
 const MIN_INLINE_INTERVAL: Duration = Duration::from_micros(200);
 
@@ -24,6 +24,7 @@ struct SenderState {
     stream: PeerSocket,
     /// Frames taken from the outbox but not yet written.
     buffer: BytesMut,
+    buffer_created: Instant,
     last_sent: Instant,
 }
 
@@ -32,6 +33,7 @@ impl PeerSender {
         PeerSender(Mutex::new(SenderState {
             stream,
             buffer: BytesMut::new(),
+            buffer_created: Instant::now(),
             last_sent: Instant::now(),
         }))
     }
@@ -41,6 +43,7 @@ impl PeerSender {
         let SenderState {
             stream,
             buffer,
+            buffer_created,
             last_sent,
         } = &mut *self.0.lock();
         let mut slices = Vec::new();
@@ -48,10 +51,10 @@ impl PeerSender {
         parts::send(stream, buffer, &slices)?;
         stream.flush()?;
         buffer.clear();
-        if buffer.capacity() > MAX_RETAINED_BUFFER {
-            *buffer = BytesMut::new();
-        }
         *last_sent = Instant::now();
+        if *last_sent >= *buffer_created + BUFFER_LIFETIME {
+            (*buffer, *buffer_created) = (BytesMut::new(), *last_sent);
+        }
         Ok(())
     }
 }
@@ -66,6 +69,7 @@ impl Courier for PeerSender {
             stream,
             buffer,
             last_sent,
+            ..
         } = &mut *state;
         outbox.take_light(buffer);
         // Ignore errors: the sender thread will hit them too.
