@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -17,7 +17,7 @@ use fuser::{
 };
 use parking_lot::Mutex;
 
-use crate::tools::{IoContext, PowerCutError};
+use crate::tools::{IoContext, PowerCutError, Tool};
 use crate::write_log::WriteLog;
 
 pub(crate) const BLOCK_FILE: &str = "block";
@@ -162,7 +162,10 @@ impl Filesystem for BlockFile {
 
 /// Unmounted on drop.
 #[derive(Debug)]
-pub(crate) struct FuseMount(Option<BackgroundSession>);
+pub(crate) struct FuseMount {
+    session: Option<BackgroundSession>,
+    path: PathBuf,
+}
 
 impl FuseMount {
     pub(crate) fn new(file: BlockFile, at: &Path) -> Result<Self, PowerCutError> {
@@ -170,15 +173,19 @@ impl FuseMount {
         config.mount_options = vec![MountOption::FSName("weir-power-cut".to_owned())];
         config.n_threads = Some(1); // keeps the log totally ordered
         let session = fuser::spawn_mount(file, at, &config);
-        Ok(FuseMount(Some(
-            session.during("mounting a FUSE filesystem (needs root and /dev/fuse)")?,
-        )))
+        Ok(FuseMount {
+            session: Some(session.during("mounting a FUSE filesystem (needs root and /dev/fuse)")?),
+            path: at.to_path_buf(),
+        })
     }
 }
 
 impl Drop for FuseMount {
     fn drop(&mut self) {
-        if let Some(Err(error)) = self.0.take().map(BackgroundSession::umount_and_join) {
+        // The kernel frees a loop device asynchronously, so its file may still be open. A lazy unmount ends the session after that.
+        if let Some(Err(_)) = self.session.take().map(BackgroundSession::umount_and_join)
+            && let Err(error) = Tool::Umount.run(["-l"].map(AsRef::as_ref), &[&self.path])
+        {
             eprintln!("weir-power-cut: cannot unmount the FUSE filesystem: {error}");
         }
     }
