@@ -33,6 +33,7 @@ pub struct Facts {
 /// Collects everything but the node status, which the Kafka protocol does not carry.
 pub async fn facts_of(cluster: &Cluster) -> Result<Facts, ClientError> {
     let mut topics = cluster.topics().await?;
+    cluster.relist_if_leaderless(&mut topics).await?;
     let info = cluster.describe().await?;
     let disks = cluster.disks().await?;
     // Request each partition's end offset, only to check that its leader responds.

@@ -1,6 +1,7 @@
 //! CreateTopics 2–7, DeleteTopics 1–6, CreatePartitions 0–3, and topic descriptions from Metadata.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -15,6 +16,9 @@ use super::offsets::TopicPartition;
 use crate::cluster::{Cluster, Effect};
 use crate::error::{ClientError, ErrorCode, check_code, check_error_code, only_entry};
 use crate::{str_bytes, topic_name};
+
+/// A planned leader change takes less than this.
+const LEADER_CHANGE_WAIT: Duration = Duration::from_millis(500);
 
 /// A topic to be created.
 #[derive(Debug, Clone, Default)]
@@ -152,6 +156,17 @@ impl Cluster {
         let mut topics: Vec<Topic> = named.map(convert_topic).collect();
         topics.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         Ok(topics)
+    }
+
+    /// Lists the topics again after a pause if a partition has no leader, because it may only be changing its leader.
+    #[doc(hidden)]
+    pub async fn relist_if_leaderless(&self, listed: &mut Vec<Topic>) -> Result<(), ClientError> {
+        let mut partitions = listed.iter().flat_map(|topic| &topic.partitions);
+        if partitions.any(|it| it.leader.is_none()) {
+            tokio::time::sleep(LEADER_CHANGE_WAIT).await;
+            *listed = self.topics().await?;
+        }
+        Ok(())
     }
 
     /// All partitions of all topics.

@@ -280,6 +280,16 @@ async fn offset_lookup_returns_per_partition_errors() {
 }
 
 #[tokio::test]
+async fn a_listing_taken_during_a_leader_change_is_replaced() {
+    let broker = FakeBroker::start(TOPIC, 2, |request| panic!("{request:?}")).await;
+    let cluster = cluster_with(&broker, LONG_TIMEOUT).await;
+    let mut listed = cluster.topics().await.unwrap();
+    listed[0].partitions[1].leader = None;
+    cluster.relist_if_leaderless(&mut listed).await.unwrap();
+    assert_eq!(listed[0].partitions[1].leader, Some(1));
+}
+
+#[tokio::test]
 async fn unknown_broker_id_fails_without_retries() {
     let broker = FakeBroker::start(TOPIC, 1, |request| panic!("{request:?}")).await;
     let cluster = cluster_with(&broker, LONG_TIMEOUT).await;
