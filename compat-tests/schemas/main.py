@@ -24,8 +24,8 @@ def main() -> None:
         shared = (clients.avro, clients.json_schema, clients.protobuf, clients.connect, clients.go, clients.java, alone.validation,
                   alone.doors, alone.pages, typed.avro_table, typed.other_tables)
         checks: dict[str, Callable[[], str]] = {f"schemas.{check.__name__}": partial(check, broker) for check in shared}
-        for own in (alone.topic, alone.compaction, together.cluster, together.growth, guarded.secured, typed.late_schema, typed.cluster_table,
-                    typed.registry_types, typed.scattered_registry_types):
+        for own in (alone.topic, alone.compaction, together.cluster, together.growth, together.too_few_replicas, guarded.secured,
+                    typed.late_schema, typed.cluster_table, typed.registry_types, typed.scattered_registry_types):
             checks[f"schemas.{own.__name__}"] = partial(own, directory / own.__name__)
         checks = {name: check for name, check in checks.items() if any(text in name for text in wanted)}
         for name in checks:

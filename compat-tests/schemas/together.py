@@ -75,6 +75,30 @@ def growth(directory: Path) -> str:
     return f"from 1 replica to {len(NODES)}"
 
 
+def too_few_replicas(directory: Path) -> str:
+    """Below `min.insync.replicas` a schema is refused and not stored."""
+    with Cluster("weir", directory, SETTINGS) as three:
+        registry(three.brokers[1]).register("early", record())
+        weir(three.brokers[1], "config", "set", "min.insync.replicas=3", "--topic", "_schemas")
+        leader = three.brokers[_leader(three)]
+
+        def await_in_sync(count: int) -> None:
+            describe = ("topic", "describe", "_schemas", "--output", "json")
+            until(f"{count} replicas are in sync", lambda: len(json.loads(weir(leader, *describe))[0]["partitions"][0]["isr"]) == count)
+
+        await_in_sync(3)
+        follower = next(broker for broker in three.brokers.values() if broker is not leader)
+        follower.kill()
+        await_in_sync(2)
+        status, answer = registry(leader).ask("POST", "/subjects/late/versions", {"schema": json.dumps(record("a"))})
+        assert status >= 500 and "NOT_ENOUGH_REPLICAS" in str(answer), (status, answer)
+        assert registry(leader).done("GET", "/subjects") == ["early"]
+        follower.start()
+        await_in_sync(3)
+        assert registry(leader).register("late", record("a")) == 2
+    return f"status {status}, nothing stored"
+
+
 def _leader(three: Cluster) -> int:
     found = re.search(r'"leader": ?(\d+)', weir(three.brokers[1], "topic", "describe", "_schemas", "--output", "json"))
     assert found

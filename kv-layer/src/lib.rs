@@ -62,6 +62,8 @@ pub use store::{
 pub use store::{RowBlock, VIEW_CHECKPOINT_KEY, VIEW_SETTING, check_view_change, is_view, view_is_read_only};
 #[doc(hidden)]
 pub use store::{VIEW_OWNER_SETTINGS, redact_view_reason};
+#[doc(hidden)]
+pub use table::TOO_FEW_REPLICAS;
 pub use table::{Network, RpcError, Scan, Search, Table, Walk};
 pub use topic::{
     BatchMark, BatchPause, Blocks, CommandBatch, DeclaredIndexes, GatheredPlace, LedPartitions, Rows, Settling,

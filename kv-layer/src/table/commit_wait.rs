@@ -33,6 +33,12 @@ impl Table {
         }
     }
 
+    /// Waits until `min.insync.replicas` replicas have the committed log up to `end`. A commit alone proves only a majority.
+    pub(crate) async fn await_min_isr(&self, end: BatchEnd) -> Result<()> {
+        let is_met = self.partition.wait_for_min_isr(end).await;
+        is_met.then_some(()).ok_or_else(|| self.in_doubt_error())
+    }
+
     /// Waits until a blocked write can be retried, or returns its error.
     pub(crate) async fn await_retry(&self, blocked: Blocked) -> Result<()> {
         match blocked {

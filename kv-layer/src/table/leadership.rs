@@ -20,8 +20,9 @@ use crate::runtime::{Task, spawn_thread};
 use crate::store::Blocked;
 
 pub(crate) const NO_EPOCH: i64 = -1;
-/// Ends the error of [`Table::check_min_isr`].
-pub(crate) const TOO_FEW_REPLICAS: &str = "has too few in-sync replicas: retry";
+/// Ends the error for a write that is refused because of `min.insync.replicas`.
+#[doc(hidden)]
+pub const TOO_FEW_REPLICAS: &str = "has too few in-sync replicas: retry";
 
 pub(crate) fn replica_removed_error(partition: &Partition) -> Error {
     Error::Elsewhere(format!("this node no longer has a replica of {partition}: retry"))
@@ -155,11 +156,14 @@ impl Table {
         ))
     }
 
-    /// The error for a write whose outcome is unknown after a change of leader.
+    /// The error for a write whose outcome is unknown after a change of leader or the loss of an in-sync replica.
     pub(crate) fn in_doubt_error(&self) -> Error {
+        let cause = match self.partition.leader_epoch().is_some() && self.partition.lacks_replicas() {
+            true => format!("{} fell below min.insync.replicas", self.partition),
+            false => format!("the leader of {} changed", self.partition),
+        };
         Error::Unavailable(format!(
-            "the leader of {} changed, and the write may have been done: check before you retry",
-            self.partition
+            "{cause}, and the write may have been done: check before you retry"
         ))
     }
 }

@@ -157,7 +157,7 @@ impl Table {
         }
     }
 
-    /// Returns the outcomes of earlier attempts of a request's writes, after they are committed.
+    /// Returns the outcomes of earlier attempts of a request's writes, after they can be acknowledged.
     pub(crate) async fn earlier_attempts(&self, writes: &[(Bytes, WriteId)]) -> Result<Vec<Option<EarlierAttempt>>> {
         let Some((_, first)) = writes.first() else {
             return Ok(Vec::new());
@@ -171,7 +171,9 @@ impl Table {
             }
         };
         if found.iter().any(Option::is_some) {
+            let end = self.partition.end();
             self.settle_all().await?;
+            self.await_min_isr(end).await?;
             self.confirm_leadership(write_epoch).await?;
         }
         Ok(found)

@@ -19,12 +19,15 @@ impl Table {
         self.process_queue(&self.queue.push(QueuedWrites::new(self, writes, None)))
     }
 
-    /// As [`Table::submit`], for a writer that can yield.
+    /// As [`Table::submit`], for a client's writes: it can yield, and requires `min.insync.replicas`.
     pub(super) async fn submit_batched(
         &self,
         queued: QueuedWrites,
         batching: Batching,
     ) -> Result<Vec<Decided>, Blocked> {
+        if !queued.writes.is_empty() {
+            self.check_min_isr().map_err(Blocked::Failed)?;
+        }
         // While other writers wait for a flush, the yield delays nothing: this write needs the next flush anyway.
         let yields =
             batching == Batching::Shared && self.writers.load(Ordering::Relaxed) > 0 && queued.may_wait_for_batch();

@@ -8,6 +8,8 @@ use super::REQUEST_TIMEOUT;
 
 /// The pause before a request is routed again.
 const BACKOFF: Duration = Duration::from_millis(25);
+/// With less time, a forwarded write could time out, which would turn a definite failure into an unknown outcome.
+const MIN_ATTEMPT_TIME: Duration = Duration::from_secs(1);
 /// How long a read waits for a node that has its partitions.
 const NO_REPLICA_WAIT: Duration = Duration::from_secs(3);
 /// How often to check whether a node that has a request still sends heartbeats.
@@ -35,7 +37,7 @@ impl Retry {
 
     /// Whether there is no time for another attempt.
     pub(crate) fn is_exhausted(&self) -> bool {
-        self.time_left() < BACKOFF
+        self.time_left() < MIN_ATTEMPT_TIME
     }
 
     /// Pauses before the next attempt, or returns false to give up. A write waits for an election; a read that `lacks_replica` gives

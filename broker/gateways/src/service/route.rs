@@ -12,7 +12,7 @@ use axum::http::{HeaderName, HeaderValue};
 use bytes::Bytes;
 use model::Error;
 use table_api::{ApiError, ChunkBuffer, Operation, Output, Reply, Request};
-use tables::{Route, Tables};
+use tables::{Route, TOO_FEW_REPLICAS, Tables};
 
 use super::forward::{EncodedRequest, FORWARDED, ForwardError, LazyHttpRequest};
 use super::gather::SubRequest;
@@ -90,7 +90,10 @@ impl TableService {
                         error = self.wait_for_failover(node, request) => Err(error),
                     };
                     match forwarded {
-                        Ok(Err(error)) if error.is_misdirected() => unavailable_reason(request, &self.tables),
+                        Ok(Err(error)) if error.is_misdirected() => match error.reason() {
+                            reason if reason.ends_with(TOO_FEW_REPLICAS) => reason.to_owned(),
+                            _ => unavailable_reason(request, &self.tables),
+                        },
                         Ok(outcome) => return Ok((outcome?, None)),
                         Err(error) if !error.was_sent || is_read(request) => error.reason,
                         // Keep the words "may have been done": clients search the message for them.

@@ -41,9 +41,6 @@ impl CommandBatch {
             return Box::pin(self.commit_multi_partition()).await;
         }
         let table = self.table(self.partition.unwrap_or_default())?.clone();
-        if !self.writes.is_empty() {
-            table.check_min_isr()?;
-        }
         if Bug::TurnRestsOnNothing.is_planted() {
             self.read_set.clear();
         }

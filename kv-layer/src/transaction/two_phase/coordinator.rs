@@ -193,6 +193,7 @@ impl Cluster {
             log.confirm_leadership(epoch.into()).await?;
             return fenced().map_or(Ok(()), |id| Err(self.no_leader_error(id)));
         }
+        log.check_min_isr()?;
         let (mut batch, now_ms) = (BatchBuilder::new(Codec::None), self.node.clock().wall_ms());
         for (_, rows) in rows {
             batch.push(

@@ -131,6 +131,7 @@ impl Cluster {
             // than the one that voted. Confirming the leadership rules out the latter.
             let end = table.partition.end();
             self.make_durable(&table, term, end).await?;
+            table.await_min_isr(end).await?;
             table.confirm_leadership(term.epoch.into()).await?;
             participant.check_term(term)?;
             return Ok(find_txn_ids(&table, from, end.offset)?.remove(&txn_id));
@@ -151,6 +152,8 @@ impl Cluster {
         };
         self.make_durable(&table, term, end).await?;
         participant.release(txn_id);
+        // After an error the coordinator keeps its decision and asks again. Readers need not wait for that.
+        table.await_min_isr(end).await?;
         Ok(Some(first))
     }
 

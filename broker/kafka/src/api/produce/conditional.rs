@@ -84,6 +84,9 @@ fn append(
     if partition.has_company() && epoch.is_none() {
         return Err(ResponseError::NotLeaderOrFollower.into());
     }
+    if partition.lacks_replicas() {
+        return Err(ResponseError::NotEnoughReplicas.into());
+    }
     if partition.reader().end_offset() != expected {
         return Err(ResponseError::OffsetOutOfRange.into());
     }

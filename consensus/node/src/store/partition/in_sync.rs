@@ -144,7 +144,8 @@ impl Partition {
     }
 
     /// Waits until a batch meets `min.insync.replicas`. Returns `false` if the ISR is too small or leadership is lost.
-    pub(super) async fn wait_for_min_isr(&self, end: BatchEnd) -> bool {
+    #[doc(hidden)]
+    pub async fn wait_for_min_isr(&self, end: BatchEnd) -> bool {
         loop {
             let progress = self.replication.in_sync.progress.notified();
             if self.meets_min_isr(end) {

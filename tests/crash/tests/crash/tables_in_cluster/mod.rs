@@ -3,6 +3,7 @@
 //!
 //! `WEIR_TABLE_KILLS` sets the number of kills.
 
+mod min_isr;
 mod moves;
 mod redis;
 mod transactions;
@@ -65,8 +66,14 @@ impl Client {
 
     /// Sends a request and returns the response's status and body.
     fn http(&mut self, request: &str, body: &str) -> io::Result<(u16, String)> {
+        self.http_with_headers(request, "", body)
+    }
+
+    /// Each of the `headers` ends with CRLF.
+    fn http_with_headers(&mut self, request: &str, headers: &str, body: &str) -> io::Result<(u16, String)> {
         let length = body.len();
-        let request = format!("{request} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{body}");
+        let request =
+            format!("{request} HTTP/1.1\r\nHost: localhost\r\n{headers}Content-Length: {length}\r\n\r\n{body}");
         self.0.get_mut().write_all(request.as_bytes())?;
         let status = self.line()?;
         let status = status.split(' ').nth(1).and_then(|status| status.parse().ok());

@@ -21,7 +21,7 @@ const BYTES_TABLE: [(&str, &str); 3] = [
 /// Transfers go between the first two tables over HTTP, and within the third over Redis.
 const BANKS: [&str; 3] = ["giro", "savings", "redis"];
 const ACCOUNTS: [&str; 6] = ["ana", "bo", "cy", "dee", "eli", "fay"];
-const COMMIT_LOG: &str = "__table_commits";
+pub(super) const COMMIT_LOG: &str = "__table_commits";
 
 /// A table, and a key.
 type Account = (&'static str, &'static str);
