@@ -14,7 +14,7 @@ use model::{Error, Precondition, Result, Revision};
 use node::Node;
 use node::metadata::features::knows_security;
 use table_api::{ApiError, Change, Reply, RowChange, Transaction, Write, Written};
-use tables::{EarlierAttempt, Topic, WriteId};
+use tables::{EarlierAttempt, TOO_FEW_REPLICAS, Topic, WriteId};
 
 use super::{batch, row};
 
@@ -167,11 +167,12 @@ async fn at_most_once<F: Future<Output = Result<Option<Reply>>>>(
     {
         return Ok(reply);
     }
+    // These errors say that nothing was written, which the other attempt may have made untrue.
+    let is_rejection = |error: &ApiError| {
+        matches!(error.status, 400..500 | 507) && !error.is_misdirected() || error.reason().ends_with(TOO_FEW_REPLICAS)
+    };
     match write.await {
-        // These errors can be caused by what the other attempt wrote.
-        Err(error) if matches!(error.status, 400..500 | 507) && !error.is_misdirected() && !id.is_first() => {
-            earlier().await?.ok_or(error)
-        }
+        Err(error) if is_rejection(&error) && !id.is_first() => earlier().await?.ok_or(error),
         result => result,
     }
 }

@@ -105,8 +105,8 @@ impl Cluster {
         let written = join_all(writing).await;
         for ((index, _), first) in to_write.iter().zip(written) {
             let first = first.ok().flatten().ok_or_else(|| {
-                let reason =
-                    "the commit has happened, but some rows are not written yet and will follow; do not repeat it";
+                let reason = "the commit has happened, but some rows are not written yet and will follow; do not repeat it \
+                              without an idempotency key. A partition has no leader, or is below min.insync.replicas";
                 Error::Unavailable(reason.to_owned())
             })?;
             assign_offsets(&mut responses[*index].outcomes, Outcome::Written(first));

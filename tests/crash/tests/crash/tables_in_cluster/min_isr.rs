@@ -97,12 +97,13 @@ fn retries_and_transactions_wait_for_min_isr() {
     scope(|scope| {
         let transaction = scope.spawn(|| send(address, "POST /kv", "", TRANSACTION));
         let (first, retry) = (put(0), put(5_000));
+        let retry_without_age = send(address, "PUT /kv/strict/a", KEY, "{}");
         sleep(Duration::from_millis(200));
         let is_answered = transaction.is_finished();
         let read = send(address, "GET /kv/strict/t", "", "");
         cluster.resume(follower);
         assert!(!is_answered, "the transaction was answered with two copies");
-        for (status, text) in [retry, first] {
+        for (status, text) in [retry, retry_without_age, first] {
             let is_unknown = status == 503 && text.contains("min.insync.replicas, and the write may have been done");
             assert!(is_unknown, "{status} {text}");
         }
