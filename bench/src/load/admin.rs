@@ -134,8 +134,8 @@ impl Admin {
         check(reply.i16()?)
     }
 
-    /// Returns each partition's end offset, or the first partition error.
-    fn end_offsets(&mut self, name: &str, partitions: &[i32]) -> Result<Vec<i64>, Problem> {
+    /// Sends one ListOffsets request.
+    fn list_offsets(&mut self, name: &str, partitions: &[i32]) -> Result<Vec<i64>, Problem> {
         let mut request = begin_request(LIST_OFFSETS);
         let requested = partitions.len();
         request.i32(-1).i32(1).string(name.as_bytes()).i32(requested as i32);
@@ -160,24 +160,30 @@ impl Admin {
         Ok(ends)
     }
 
-    /// Returns the end offsets of partitions `0..partitions`, retrying until all are available.
-    pub(super) fn await_end_offsets(&mut self, name: &str, partitions: i32) -> Result<Vec<i64>, Problem> {
-        self.await_end_offsets_of(name, &Vec::from_iter(0..partitions))
-    }
-
-    /// Like `await_end_offsets`, for a sorted list of partitions.
-    pub(super) fn await_end_offsets_of(&mut self, name: &str, partitions: &[i32]) -> Result<Vec<i64>, Problem> {
-        let began = Instant::now();
+    /// Returns the end offsets of a sorted list of partitions, or the first partition error.
+    pub(super) fn end_offsets(&mut self, name: &str, partitions: &[i32]) -> Result<Vec<i64>, Problem> {
         let mut all = Vec::new();
-        while let Some(chunk) = partitions[all.len()..].chunks(PARTITIONS_PER_REQUEST).next() {
-            match self.end_offsets(name, chunk) {
-                Ok(ends) => all.extend(ends),
-                Err(Problem::Refused(..)) if began.elapsed() < ADMIN_TIMEOUT => {
-                    std::thread::sleep(Duration::from_millis(20));
-                }
-                Err(problem) => return Err(problem),
-            }
+        for chunk in partitions.chunks(PARTITIONS_PER_REQUEST) {
+            all.extend(self.list_offsets(name, chunk)?);
         }
         Ok(all)
+    }
+
+    /// Returns the end offsets of partitions `0..partitions`, retrying until all are available.
+    pub(super) fn await_end_offsets(&mut self, name: &str, partitions: i32) -> Result<Vec<i64>, Problem> {
+        retry_refused(|| self.end_offsets(name, &Vec::from_iter(0..partitions)))
+    }
+}
+
+/// Repeats `attempt` while a broker refuses it, for at most `ADMIN_TIMEOUT`.
+pub(super) fn retry_refused<T>(mut attempt: impl FnMut() -> Result<T, Problem>) -> Result<T, Problem> {
+    let began = Instant::now();
+    loop {
+        match attempt() {
+            Err(Problem::Refused(..)) if began.elapsed() < ADMIN_TIMEOUT => {
+                std::thread::sleep(Duration::from_millis(20));
+            }
+            outcome => return outcome,
+        }
     }
 }

@@ -7,7 +7,7 @@ use serde::Serialize;
 use storage::compression::Codec;
 
 use super::Problem;
-use super::admin::Admin;
+use super::admin::{Admin, retry_refused};
 use super::layout::Layout;
 use super::measure::{Report, Span};
 use super::plan::{FetchLoad, Leader, ProduceLoad};
@@ -28,9 +28,12 @@ pub(super) struct Target {
 }
 
 impl Target {
-    /// Returns the partition leaders. A single broker is contacted at the given address, whatever it advertises.
     fn leaders(&self) -> Result<Vec<Leader>, Problem> {
-        let layout = Layout::fetch(&mut Admin::connect(&self.server)?, &self.topic)?;
+        self.leaders_in(&Layout::fetch(&mut Admin::connect(&self.server)?, &self.topic)?)
+    }
+
+    /// Returns the partition leaders. A single broker is contacted at the given address, whatever it advertises.
+    fn leaders_in(&self, layout: &Layout) -> Result<Vec<Leader>, Problem> {
         if layout.brokers.len() > 1 {
             return layout.leaders(self.partitions);
         }
@@ -98,11 +101,15 @@ impl CreateTopicOptions {
         } = &self.target;
         let mut admin = Admin::connect(server)?;
         admin.create_topic(topic, *partitions, self.replicas, &self.config)?;
-        Layout::await_in_sync(&mut admin, topic, *partitions)?;
-        for leader in self.target.leaders()? {
-            let led: Vec<i32> = leader.partitions.iter().map(|(partition, _)| *partition).collect();
-            Admin::connect(&leader.server)?.await_end_offsets_of(topic, &led)?;
-        }
+        // Each attempt looks up the leaders again, because leadership moves to the preferred replicas meanwhile.
+        retry_refused(|| {
+            let layout = Layout::await_in_sync(&mut admin, topic, *partitions)?;
+            for leader in self.target.leaders_in(&layout)? {
+                let led: Vec<i32> = leader.partitions.iter().map(|(partition, _)| *partition).collect();
+                Admin::connect(&leader.server)?.end_offsets(topic, &led)?;
+            }
+            Ok(())
+        })?;
         let seconds = began.elapsed().as_secs_f64();
         Ok(Elapsed { seconds })
     }
