@@ -13,7 +13,7 @@ jobs:
   build:
     strategy:
       matrix:
-        # The build needs 10 GB of memory.
+        # The build needs 12 GB of memory.
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 240
