@@ -84,6 +84,12 @@ impl LogFiles {
         Some(self.is_released.read()).filter(|is_released| !**is_released)
     }
 
+    /// Whether [`Self::let_go`] was called. A read that began earlier then finds no files, or those of another log.
+    pub(super) fn is_released(&self) -> bool {
+        // Recursive, because the caller may have a guard from `hold` while `let_go` waits.
+        *self.is_released.read_recursive()
+    }
+
     /// The file of a segment (or snapshot) with this offset in its name.
     pub fn path(&self, offset: i64, suffix: &str) -> PathBuf {
         self.dir.join(format!("{offset:020}.{suffix}"))

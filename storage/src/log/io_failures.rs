@@ -88,7 +88,7 @@ impl LogReader {
     /// Whether `file` belongs to a current segment. Errors on removed segments are not recorded.
     fn is_live_file(&self, file: &Arc<dyn DiskFile>) -> bool {
         let segments = self.segments();
-        self.files.hold().is_some() && segments.iter().any(|segment| Arc::ptr_eq(segment.file(), file))
+        !self.files.is_released() && segments.iter().any(|segment| Arc::ptr_eq(segment.file(), file))
     }
 
     fn record_read_error(&self, file: &Arc<dyn DiskFile>, what: ReadTarget, reason: String) {

@@ -110,7 +110,7 @@ impl LogReader {
         let entries = self.scan_for_aborted_txns(&segments[..segments.len().min(index + 2)], index, unloaded, until)?;
         // Without any fault, a summary can be older than a compaction, and a reader can outlive a segment's files.
         let message = "rebuilt the aborted transactions of a segment from its batches";
-        if unloaded.tally.is_some() && segment.cleaned().is_none() && segment.owns_index_files() {
+        if unloaded.tally.is_some() && segment.cleaned().is_none() && segment.owns_index_files(&self.files) {
             tracing::warn!(target: LOG_TARGET, path = %path.display(), "{message}");
         } else {
             tracing::info!(target: LOG_TARGET, path = %path.display(), "{message}");

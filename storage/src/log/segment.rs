@@ -271,9 +271,10 @@ impl Segment {
         *self.owns_files.lock() = false;
     }
 
-    /// Whether the segment is sealed and still part of the log.
-    pub(super) fn owns_index_files(&self) -> bool {
-        *self.owns_files.lock()
+    /// Whether the segment is sealed and still part of a log that has not released its directory.
+    pub(super) fn owns_index_files(&self, files: &LogFiles) -> bool {
+        let owns_files = *self.owns_files.lock();
+        owns_files && !files.is_released()
     }
 
     /// The largest timestamp in the segment and the last offset of the batch that has it; `None` without batches.
@@ -377,7 +378,7 @@ impl Segment {
     /// Loads the index files. Returns `None` if one is missing, invalid or lost by the device. Other errors may be
     /// transient and are returned.
     fn read_index(&self, files: &LogFiles, segment_size: u64) -> Result<Option<SealedIndex>, LogError> {
-        if !self.owns_index_files() {
+        if !self.owns_index_files(files) {
             return Ok(None);
         }
         // An index has at most one entry per batch, and a batch is at least a header long.
@@ -517,10 +518,10 @@ impl Segment {
         })
     }
 
-    /// Replaces the index files, unless the segment is active or retired.
+    /// Replaces the index files, unless the segment is active or retired, or the log has released its directory.
     fn write_index_files(&self, files: &LogFiles, offsets: &[u8], times: &[u8]) {
         let owns_files = self.owns_files.lock();
-        if !*owns_files {
+        if !*owns_files || files.is_released() {
             return;
         }
         let path = files.path(self.base_offset, LOG);
@@ -530,7 +531,9 @@ impl Segment {
         }
         for (suffix, content) in [(INDEX, offsets), (TIME_INDEX, times)] {
             let path = files.path(self.base_offset, suffix);
-            if let Err(error) = files.put_in_place(&path, content) {
+            if let Err(error) = files.put_in_place(&path, content)
+                && !files.is_released()
+            {
                 tracing::warn!(path = %path.display(), %error, "cannot write a rebuilt index");
             }
         }

@@ -91,6 +91,31 @@ fn lost_txn_index_is_a_warning() {
 }
 
 #[test]
+fn read_that_outlives_its_replica_is_complete_and_no_warning() {
+    for target in ["storage::log::segment", "storage::log::aborted"] {
+        for is_path_reused in [false, true] {
+            let mut scenario = stopped_log();
+            scenario.restart();
+            let (disk, reader) = (&scenario.disk, scenario.log.reader());
+            let dir = &reader.files().dir;
+            reader.files().let_go();
+            disk.remove_dir_all(dir).unwrap();
+            if is_path_reused {
+                disk.create_dir_all(dir).unwrap();
+                disk.create(&scenario.path(2, INDEX)).unwrap();
+            }
+            let levels = logged_levels(target, || {
+                assert!(reader.segments()[1].sealed_index(reader.files()).is_ok());
+                assert_eq!(consume(reader, 0, 1), Ok(vec![1, 5]));
+            });
+            assert!(!levels.contains(&tracing::Level::WARN), "{target}: {levels:?}");
+            let names = disk.look_at_names(dir).unwrap_or_default();
+            assert_eq!(names.len(), usize::from(is_path_reused), "{names:?}");
+        }
+    }
+}
+
+#[test]
 fn snapshot_that_is_not_written_yet_is_no_warning() {
     let mut scenario = stopped_log();
     scenario.restart();
