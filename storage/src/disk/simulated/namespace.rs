@@ -21,6 +21,8 @@ pub(super) type NodeId = u64;
 const ROOT: NodeId = 0;
 /// Unreferenced inodes are garbage-collected after this many unlinks.
 const GC_AFTER_UNLINKS: usize = 256;
+/// They are also collected while unlinked files hold this many bytes, which bounds an in-memory database.
+const GC_AFTER_BYTES: u64 = 16 << 20;
 
 /// A file or a directory.
 #[derive(Debug)]
@@ -62,6 +64,7 @@ pub(super) struct Namespace {
     pending: Vec<Change>,
     next: NodeId,
     removed: usize,
+    unlinked_bytes: u64,
 }
 
 impl Namespace {
@@ -72,6 +75,7 @@ impl Namespace {
             pending: Vec::new(),
             next: ROOT + 1,
             removed: 0,
+            unlinked_bytes: 0,
         }
     }
 
@@ -124,8 +128,12 @@ impl Namespace {
 
     /// Total size of all linked files.
     pub(super) fn used_bytes(&self) -> u64 {
+        self.total_bytes(|file| !file.is_unlinked)
+    }
+
+    fn total_bytes(&self, counts: impl Fn(&File) -> bool) -> u64 {
         let len = |node: &Node| match node {
-            Node::File(file) if !file.is_unlinked => file.content.len(),
+            Node::File(file) if counts(file) => file.content.len(),
             _ => 0,
         };
         self.nodes.values().map(len).sum()
@@ -287,7 +295,7 @@ impl Namespace {
                 self.pending.push(pending);
             }
         }
-        if self.removed >= GC_AFTER_UNLINKS && self.pending.is_empty() {
+        if (self.removed >= GC_AFTER_UNLINKS && self.pending.is_empty()) || self.unlinked_bytes >= GC_AFTER_BYTES {
             self.collect_garbage();
         }
         Ok(self.pending.len())
@@ -303,23 +311,29 @@ impl Namespace {
         Ok(())
     }
 
-    /// Frees inodes that have no live entry, durable entry or handle. No changes may be pending.
+    /// Frees inodes that have no live entry, durable entry, pending entry or handle.
     fn collect_garbage(&mut self) {
         let mut reached = BTreeSet::new();
         let mut next = vec![ROOT];
+        let links = self.pending.iter().filter_map(|change| change.link.as_ref());
+        let links: BTreeSet<_> = links.map(|((dir, _), node)| (*dir, *node)).collect();
         while let Some(id) = next.pop() {
             if !reached.insert(id) {
                 continue;
             }
             if let Some(Node::Dir(dir)) = self.nodes.get(&id) {
                 next.extend(dir.live.values().chain(dir.durable.values()));
+                next.extend(links.range((id, 0)..=(id, NodeId::MAX)).map(|(_, node)| node));
             }
         }
+        // A pending change can still be applied to a removed directory, but that does not make its files reachable.
+        reached.extend(self.pending.iter().flat_map(Change::keys).map(|(dir, _)| dir));
         self.nodes.retain(|id, node| match node {
             Node::File(file) => file.handles > 0 || reached.contains(id),
             Node::Dir(_) => reached.contains(id),
         });
         self.removed = 0;
+        self.unlinked_bytes = self.total_bytes(|file| file.is_unlinked);
     }
 
     fn remove_tree(&mut self, key: EntryKey, node: NodeId) -> io::Result<()> {
@@ -351,6 +365,7 @@ impl Namespace {
         self.removed += 1;
         if let Some(Node::File(file)) = self.nodes.get_mut(&id) {
             file.is_unlinked = true;
+            self.unlinked_bytes += file.content.len();
         }
     }
 

@@ -500,3 +500,37 @@ proptest! {
         prop_assert_eq!(outcome(), outcome());
     }
 }
+
+#[test]
+fn large_deleted_file_is_freed_once_nothing_can_reach_it() {
+    const LEN: u64 = 32 << 20;
+    let (disk, dir) = disk_with_dir(1);
+    let held = || disk.state.lock().names.contents().map(|it| it.len()).sum::<u64>();
+    let (root, path) = (Path::new("/"), dir.join("a"));
+    disk.create(&path).unwrap().set_len(LEN).unwrap();
+    disk.remove_file(&path).unwrap();
+    disk.sync_dir(root).unwrap();
+    assert_eq!(held(), LEN, "a crash may keep the creation and lose the deletion");
+
+    // A change in another directory stays pending.
+    disk.create(&root.join("b")).unwrap();
+    disk.sync_dir(&dir).unwrap();
+    assert_eq!(held(), 0);
+
+    let file = disk.create(&path).unwrap();
+    file.set_len(LEN).unwrap();
+    disk.remove_file(&path).unwrap();
+    disk.sync_dir(&dir).unwrap();
+    assert_eq!(file.len().unwrap(), LEN, "an open file stays readable");
+    drop(file);
+    disk.sync_dir(&dir).unwrap();
+    assert_eq!(held(), 0);
+
+    disk.create(&path).unwrap().set_len(LEN).unwrap();
+    disk.remove_dir_all(&dir).unwrap();
+    disk.create(&root.join("c")).unwrap();
+    disk.sync_dir(root).unwrap();
+    assert_eq!(held(), 0, "nothing syncs a removed directory");
+    disk.crash(KEEP_ALL);
+    assert_eq!(disk.look_at_names(root).unwrap(), ["b", "c"]);
+}
