@@ -156,9 +156,14 @@ impl Table {
         ))
     }
 
+    /// Whether this node leads the partition with fewer than `min.insync.replicas` in-sync replicas.
+    pub(crate) fn is_below_min_isr(&self) -> bool {
+        self.partition.leader_epoch().is_some() && self.partition.lacks_replicas()
+    }
+
     /// The error for a write whose outcome is unknown after a change of leader or the loss of an in-sync replica.
     pub(crate) fn in_doubt_error(&self) -> Error {
-        let cause = match self.partition.leader_epoch().is_some() && self.partition.lacks_replicas() {
+        let cause = match self.is_below_min_isr() {
             true => format!("{} fell below min.insync.replicas", self.partition),
             false => format!("the leader of {} changed", self.partition),
         };

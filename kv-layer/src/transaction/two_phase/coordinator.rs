@@ -95,6 +95,8 @@ impl Cluster {
             self.release_voters(txn_id, &to_write);
         } else if decided != Err(in_doubt_error()) {
             self.release_voters(txn_id, &[]);
+        } else if log.is_below_min_isr() {
+            return Err(log.in_doubt_error());
         }
         decided?;
         let mut writing = Vec::new();

@@ -117,3 +117,21 @@ fn retries_and_transactions_wait_for_min_isr() {
     assert_eq!(end.unwrap(), 3, "each write is in the log once");
     cluster.stop();
 }
+
+#[test]
+fn transaction_in_doubt_names_the_commit_log_below_min_isr() {
+    let (cluster, leader, follower) = start();
+    for (topic, setting) in [(STRICT, "min.insync.replicas=2"), (COMMIT_LOG, "min.insync.replicas=3")] {
+        let alter = ["topic", "alter", topic, "--set", setting];
+        cluster.wait_until("the topic is changed", || cluster.run_cli(leader, &alter));
+    }
+    let address = cluster.address(leader);
+    assert_eq!(send(address, "POST /kv", "", TRANSACTION).0, 200);
+    // The decision is appended while the paused follower is still in the ISR.
+    cluster.pause(follower);
+    let (status, text) = send(address, "POST /kv", "", TRANSACTION);
+    cluster.resume(follower);
+    let cause = format!("{COMMIT_LOG}-0 fell below min.insync.replicas, and the write may have been done");
+    assert!(status == 503 && text.contains(&cause), "{status} {text}");
+    cluster.stop();
+}
