@@ -260,6 +260,11 @@ impl Tables {
         topics.flat_map(|topic| topic.partitions.values().cloned()).collect()
     }
 
+    /// The image whose settings the tables already have, if it is newer than `image`.
+    fn newer_image(&self, image: &Image) -> Option<Arc<Image>> {
+        self.configured.lock().clone().filter(|it| it.offset() > image.offset())
+    }
+
     pub(crate) fn open(&self, partition: &Arc<Partition>, image: &Image) -> Result<OpeningTable> {
         let mut opened = self.opened.write();
         if let Some(handle) = opened.get(&partition.id)
@@ -269,7 +274,7 @@ impl Tables {
             return Ok(handle.table.clone());
         }
         // A table that opened with outdated settings would keep them until the next change.
-        let newer = self.configured.lock().clone().filter(|it| it.offset() > image.offset());
+        let newer = self.newer_image(image);
         let was_table = is_table(image, &partition.topic);
         let image = newer.as_deref().unwrap_or(image);
         if image.partition(partition.id).is_none() || (was_table && !is_table(image, &partition.topic)) {

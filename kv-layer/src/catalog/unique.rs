@@ -57,12 +57,11 @@ impl Tables {
         // Sorted, so that simulations are deterministic.
         tables.sort_by_key(|(table, _)| table.partition.id);
         for (table, listed) in &tables {
-            // Read the image under the lock: an older one would remove a constraint that was just added.
+            // Read the newest image under the lock: an older one would undo a change of the constraints.
             let _indexes = listed.lock();
-            table.set_unique_constraints(&indexes_with_typed_constraints(
-                &self.node.image(),
-                &table.partition().topic,
-            ));
+            let published = self.node.image().clone();
+            let image = self.newer_image(&published).unwrap_or(published);
+            table.set_unique_constraints(&indexes_with_typed_constraints(&image, &table.partition().topic));
         }
         let mut tables: Vec<_> = tables.into_iter().map(|(table, _)| table).collect();
         for table in &tables {

@@ -339,3 +339,32 @@ fn strict_columns_apply_after_a_change_and_after_a_restart() {
         assert_eq!(broker.put("a", row).is_ok(), is_valid, "{columns}");
     }
 }
+
+/// Runs maintenance after the tables have new settings, and before the node publishes them.
+struct EarlyMaintenance(Arc<Tables>);
+
+impl TopicObserver for EarlyMaintenance {
+    fn opened(&self, _: &Arc<node::Partition>) {}
+
+    fn removed(&self, _: &str, _: uuid::Uuid) {}
+
+    fn configured(&self, image: &node::metadata::image::Image) {
+        self.0.configured(image);
+        self.0.maintain_unique_indexes();
+    }
+}
+
+#[test]
+fn maintenance_during_a_change_does_not_restore_the_old_unique_indexes() {
+    let broker = Broker::start(&SimulatedDisk::new(0));
+    let observer = EarlyMaintenance(broker.tables.clone());
+    broker.tables.node.set_observer(Arc::new(observer));
+    broker.put("a", r#"{"m":1,"n":1}"#).unwrap();
+    let table = broker.tables.opened.read().values().find_map(|it| it.loaded()).unwrap();
+    for (indexes, unique) in [("m:unique", &["m"][..]), ("n:unique", &["n"]), ("n", &[])] {
+        broker.run(broker.topic.alter(&[("kv.indexes", indexes)]));
+        let names = Vec::from_iter(table.unique_states().into_iter().map(|(name, _)| name.to_string()));
+        assert_eq!(names, unique, "kv.indexes={indexes}");
+    }
+    broker.put("b", r#"{"m":1,"n":1}"#).unwrap();
+}
