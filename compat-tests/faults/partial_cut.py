@@ -9,6 +9,7 @@ import http.client
 import json
 import secrets
 import shutil
+import signal
 import socket
 import struct
 import subprocess
@@ -243,9 +244,27 @@ def the_third_node_relays(cluster: Cluster) -> None:
     create(cluster.stale, "events")
     weir(cluster.stale, "produce events", "one\n")
     expect("the record", weir(cluster.controller, "consume events --exit"), "one\n")
-    cluster.network.heal()
-    wait("the link is direct again", lambda: not any(status(node)["relayed"] for node in ends))
-    cluster.await_whole()
+
+
+def the_former_relay_is_not_needed(cluster: Cluster) -> None:
+    ends = (cluster.controller, cluster.stale)
+
+    def use_redis(client: socket.socket) -> None:
+        """Each client has its own connections to the other nodes."""
+        for key in KEYS:
+            client.sendall(f"DEL absent-{key}\r\n".encode())
+            expect("a Redis write", client.recv(4096), b":0\r\n")
+
+    with redis(cluster.stale, "PING") as client:
+        use_redis(client)
+        cluster.network.heal()
+        wait("the link is direct again", lambda: not any(status(node)["relayed"] for node in ends))
+        cluster.await_balanced()
+        cluster.bridge.send(signal.SIGSTOP)
+        for number, key in enumerate(f"later-{it}" for it in KEYS):
+            node = ends[number % 2]
+            wait(f"{key} is written", lambda key=key, node=node: request(node, "PUT", f"/kv/users/{key}", {"email": key})[0] == 200)
+        use_redis(client)
 
 
 def settings_are_in_force(cluster: Cluster) -> None:
@@ -350,6 +369,7 @@ def main() -> int:
         network = Network(directory, NUMBERS)
         with running(directory / "relay", network, {}) as cluster:
             the_third_node_relays(cluster)
+            the_former_relay_is_not_needed(cluster)
         with running(directory / "open", network, NO_RELAY) as cluster:
             settings_are_in_force(cluster)
             a_watch_on_an_isolated_node_ends(cluster)

@@ -101,6 +101,12 @@ pub struct Node {
 pub trait Way: std::fmt::Debug + Send + Sync {
     /// Connects to the broker with this id, or to any broker if `None`.
     fn reach(&self, id: Option<i32>) -> Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + '_>>;
+
+    /// Whether a connection to this broker that was opened at that time must be replaced.
+    #[doc(hidden)]
+    fn has_stalled_since(&self, _id: i32, _opened: std::time::Instant) -> bool {
+        false
+    }
 }
 
 /// A client for one cluster.
@@ -196,7 +202,16 @@ impl Cluster {
         let dialling = self.state.lock().await.connect_locks.entry(id).or_default().clone();
         let _dialling = dialling.lock().await;
         let state = self.state.lock().await;
-        if let Some(connection) = state.connections.get(&id).filter(|it| !it.is_closed()) {
+        let has_stalled = |opened| {
+            self.transport
+                .as_ref()
+                .is_some_and(|it| it.has_stalled_since(id, opened))
+        };
+        if let Some(connection) = state
+            .connections
+            .get(&id)
+            .filter(|it| !it.is_closed() && !has_stalled(it.opened))
+        {
             return Ok(connection.clone());
         }
         let Some(node) = state.nodes.get(&id).cloned() else {

@@ -43,6 +43,7 @@ const UNSUPPORTED_VERSION: i16 = 35;
 /// A connection with negotiated API versions.
 #[derive(Debug)]
 pub struct Connection {
+    pub(crate) opened: std::time::Instant,
     peer: String,
     client_id: StrBytes,
     timeout: Duration,
@@ -109,6 +110,7 @@ impl Connection {
         };
         let pending = Arc::new(Mutex::new(PendingRequests::default()));
         let mut connection = Connection {
+            opened: std::time::Instant::now(),
             peer,
             client_id: str_bytes(client_id),
             timeout,

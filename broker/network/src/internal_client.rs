@@ -6,7 +6,7 @@
 use std::net::Ipv4Addr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use client::{ClientError, Options, Way};
@@ -95,6 +95,10 @@ impl Way for InternalClient {
                 _ => self.here().await,
             }
         })
+    }
+
+    fn has_stalled_since(&self, id: i32, opened: Instant) -> bool {
+        self.cluster.as_ref().is_some_and(|it| it.has_stalled_since(id, opened))
     }
 }
 

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::future::pending;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
@@ -55,6 +55,7 @@ pub(super) struct Forwarder {
 
 pub(super) struct Connection {
     stream: Stream,
+    opened: Instant,
     buffer: BytesMut,
     /// The database and RESP3 flag last sent with `WEIR.FOR`.
     sent_session: Option<(String, bool)>,
@@ -158,11 +159,12 @@ impl Forwarder {
             }
         };
         let work = async {
-            // Writing to a connection that the peer has closed would leave the commands in doubt.
-            let connection = match open.filter(Connection::is_alive) {
+            // Writing to a closed or stalled connection would leave the commands in doubt.
+            let connection = match open.filter(|it| it.is_alive() && !self.cluster.has_stalled_since(node, it.opened)) {
                 Some(connection) => connection,
                 None => Connection {
                     stream: self.cluster.reach(node).await.ok()?,
+                    opened: Instant::now(),
                     buffer: BytesMut::new(),
                     sent_session: None,
                 },
@@ -308,6 +310,7 @@ mod tests {
         let (there, _) = listener.accept().await.unwrap();
         let connection = Connection {
             stream,
+            opened: Instant::now(),
             buffer: BytesMut::new(),
             sent_session: None,
         };
@@ -322,6 +325,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let connection = Connection {
             stream: Stream::Plain(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap()),
+            opened: Instant::now(),
             buffer: BytesMut::new(),
             sent_session: Some(("0".to_owned(), false)),
         };

@@ -46,6 +46,8 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
     let mut was_brief = false;
     // The relay of the next attempt.
     let mut relay = None;
+    // The relay of the last attempt, if it succeeded.
+    let mut route = None;
     let mut relay_attempts = 0;
     let mut down_since = Instant::now();
     while !cluster.is_stopping() {
@@ -54,7 +56,11 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
             continue;
         };
         let opened = open_stream(cluster, relay, peer);
-        node.peers().set_relay(peer, relay.filter(|_| opened.is_ok()));
+        let former_route = std::mem::replace(&mut route, relay.filter(|_| opened.is_ok()));
+        node.peers().set_relay(peer, route);
+        if former_route.is_some() && former_route != route {
+            cluster.abandon_connections(peer, Instant::now());
+        }
         match opened {
             Ok((stream, incarnation)) => {
                 if last_seen

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -47,7 +48,13 @@ pub(super) struct Pools(Mutex<BTreeMap<(i32, Protocol), Arc<Pool>>>);
 #[derive(Debug)]
 struct Pool {
     permits: Semaphore,
-    idle: Mutex<Vec<BufReader<Stream>>>,
+    idle: Mutex<Vec<Connection>>,
+}
+
+#[derive(Debug)]
+struct Connection {
+    stream: BufReader<Stream>,
+    opened: Instant,
 }
 
 impl Cluster {
@@ -69,19 +76,21 @@ impl Cluster {
         };
         let frame = encode_frame(request)?;
         let pooled = pool.idle.lock().pop();
-        if let Some(stream) = pooled {
-            match pool.exchange(stream, &frame, max_bytes).await {
+        if let Some(connection) = pooled.filter(|it| !self.has_stalled_since(node_id, it.opened)) {
+            match pool.exchange(connection, &frame, max_bytes).await {
                 Ok(response) => return Ok(response),
                 // If the peer closed this connection, it also closed those that were idle for longer.
                 Err(_) => pool.idle.lock().clear(),
             }
         }
         let mut stream = self.reach(node_id).await?;
+        let opened = Instant::now();
         match protocol {
             Protocol::Kafka(_) => stream.socket().set_zero_linger()?,
             Protocol::Views => stream.write_u8(view_rpc::MAGIC).await?,
         }
-        pool.exchange(BufReader::new(stream), &frame, max_bytes).await
+        let stream = BufReader::new(stream);
+        pool.exchange(Connection { stream, opened }, &frame, max_bytes).await
     }
 }
 
@@ -101,13 +110,13 @@ impl Pool {
         })
     }
 
-    async fn exchange(&self, mut stream: BufReader<Stream>, frame: &[u8], max_bytes: u32) -> io::Result<Bytes> {
-        stream.write_all(frame).await?;
-        stream.flush().await?;
-        let response = read_frame(&mut stream, max_bytes).await?;
+    async fn exchange(&self, mut connection: Connection, frame: &[u8], max_bytes: u32) -> io::Result<Bytes> {
+        connection.stream.write_all(frame).await?;
+        connection.stream.flush().await?;
+        let response = read_frame(&mut connection.stream, max_bytes).await?;
         let mut idle = self.idle.lock();
         if idle.len() < MAX_CONNECTIONS {
-            idle.push(stream);
+            idle.push(connection);
         }
         Ok(response)
     }

@@ -33,8 +33,14 @@ pub(super) struct RelayedConnectionCount(AtomicUsize);
 impl Cluster {
     /// Connects to a peer over the same route, direct or relayed, as its message stream.
     pub(super) fn dial(&self, peer: i32, purpose: Purpose) -> io::Result<(PeerSocket, Identity)> {
-        let relay = self.node().and_then(|node| node.peers().relay_to(peer));
-        self.dial_via(relay, peer, purpose)
+        let route = || self.node().and_then(|node| node.peers().relay_to(peer));
+        let relay = route();
+        let dialled = self.dial_via(relay, peer, purpose)?;
+        // If the relay was left during the handshake, this connection is too new to be abandoned with the others.
+        match relay.is_some() && relay != route() {
+            true => self.dial_via(route(), peer, purpose),
+            false => Ok(dialled),
+        }
     }
 
     /// Connects to another node through `relay`, or directly.

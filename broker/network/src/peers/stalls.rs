@@ -2,7 +2,7 @@
 //!
 //! Every node sends a keepalive on its stream each second. If a stream falls silent, this node closes its connections
 //! to the sender. The sender does the same, after seeing silence or the close. New connections then find a working
-//! route.
+//! route. Leaving a relay counts as a stall too: nothing would watch the connections that still used it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,13 +25,21 @@ pub(super) struct Stalls(watch::Sender<BTreeMap<i32, Instant>>);
 
 impl Cluster {
     pub(super) fn record_stall(&self, peer: i32, last_heard: Instant) {
-        self.stalls
-            .0
-            .send_modify(|it| _ = it.insert(peer, last_heard + MAX_HEALTHY_SILENCE));
+        self.abandon_connections(peer, last_heard + MAX_HEALTHY_SILENCE);
+    }
+
+    /// No further request uses a connection to `peer` that was opened before `time`.
+    pub(super) fn abandon_connections(&self, peer: i32, time: Instant) {
+        self.stalls.0.send_modify(|stalls| {
+            let latest = stalls.entry(peer).or_insert(time);
+            *latest = time.max(*latest);
+        });
         self.pools.close_idle(peer);
     }
 
-    pub(super) fn has_stalled_since(&self, peer: i32, connected: Instant) -> bool {
+    /// Whether a connection to `peer` that was opened at `connected` must be replaced.
+    #[doc(hidden)]
+    pub fn has_stalled_since(&self, peer: i32, connected: Instant) -> bool {
         self.stalls.0.borrow().get(&peer).is_some_and(|at| connected < *at)
     }
 
