@@ -32,6 +32,8 @@ TIMEOUT_SECONDS = 120
 FIRST_LEASE_SECONDS = 2
 # Records and rows expire after this time until the change.
 EXPIRY_MS = 2000
+# Longer than the recovery of a link.
+BLOCK_SECONDS = 10
 KEYS = [f"key-{number}" for number in range(24)]
 SETTINGS = {"log.retention.check.interval.ms": "200", "auto.create.topics.enable": "true", "default.replication.factor": "3"}
 NO_RELAY = {"weir.peer.relay.enable": "false"}
@@ -193,10 +195,10 @@ def incomplete_listings(node: Node, path: str, port: int) -> list[bytes]:
     raise Failure(f"{path} is still served")
 
 
-def redis(node: Node, command: str) -> socket.socket:
-    """Sends a command for the table `users`, and reads the start of its reply."""
+def redis(node: Node, command: str, table: str = "users") -> socket.socket:
+    """Sends a command for a table, and reads the start of its reply."""
     connection = socket.create_connection((host(node.number), CLIENT_PORT), TIMEOUT_SECONDS)
-    for words in (["SELECT", "users"], command.split()):
+    for words in (["SELECT", table], command.split()):
         connection.sendall(f"*{len(words)}\r\n".encode() + "".join(f"${len(it)}\r\n{it}\r\n" for it in words).encode())
         reply = connection.recv(4096)
         if reply.startswith(b"-"):
@@ -252,19 +254,28 @@ def the_former_relay_is_not_needed(cluster: Cluster) -> None:
     def use_redis(client: socket.socket) -> None:
         """Each client has its own connections to the other nodes."""
         for key in KEYS:
-            client.sendall(f"DEL absent-{key}\r\n".encode())
+            client.sendall(f"DEL missing-{key}\r\n".encode())
             expect("a Redis write", client.recv(4096), b":0\r\n")
 
-    with redis(cluster.stale, "PING") as client:
+    def create_queue(leader: Node) -> str:
+        for queue in (f"queue-{it}" for it in range(100)):
+            weir(leader, f"topic create {queue} --partitions 1 --config cleanup.policy=compact --config kv.enable=true --config kv.value=bytes")
+            if json.loads(weir(leader, f"topic describe {queue} --output json"))[0]["partitions"][0]["leader"] == leader.number:
+                return queue
+        raise Failure(f"node {leader.number} leads no queue")
+
+    with redis(cluster.stale, "PING") as client, redis(cluster.stale, "PING", create_queue(cluster.controller)) as waiter:
+        waiter.sendall(f"BLPOP jobs {BLOCK_SECONDS}\r\n".encode())
         use_redis(client)
         cluster.network.heal()
         wait("the link is direct again", lambda: not any(status(node)["relayed"] for node in ends))
-        cluster.await_balanced()
+        cluster.await_whole()
         cluster.bridge.send(signal.SIGSTOP)
         for number, key in enumerate(f"later-{it}" for it in KEYS):
             node = ends[number % 2]
             wait(f"{key} is written", lambda key=key, node=node: request(node, "PUT", f"/kv/users/{key}", {"email": key})[0] == 200)
         use_redis(client)
+        expect("a blocked command", waiter.recv(4096), b"*-1\r\n")
 
 
 def settings_are_in_force(cluster: Cluster) -> None:

@@ -106,6 +106,10 @@ impl Way for NodeBootstrapConnector {
     fn reach(&self, id: Option<i32>) -> Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + '_>> {
         self.0.reach(id.or(Some(self.1)))
     }
+
+    fn has_stalled_since(&self, id: i32, opened: Instant) -> bool {
+        self.0.has_stalled_since(id, opened)
+    }
 }
 
 fn options(name: &str, timeout: Duration) -> Options {

@@ -1,8 +1,8 @@
 //! Blocked clients whose table another node leads. Each waits there over its own connection, so its disconnection ends the wait.
 //!
-//! The leader responds to `WEIR.BLOCK` with the command's reply, or first with [`WAITING`]. If the leader fails before
-//! the reply, it may have popped an element for the client. The client then keeps waiting only if its keys have not
-//! been written since it joined the queue.
+//! The leader responds to `WEIR.BLOCK` with the command's reply, or first with [`WAITING`]. If the leader or the route to it
+//! fails before the reply, it may have popped an element for the client. The client then keeps waiting only if its keys
+//! have not been written since it joined the queue.
 
 use bytes::Bytes;
 use redis_commands::blocking::awaited_keys;
@@ -89,7 +89,9 @@ impl Runner {
         remote: Box<RemoteWait>,
         out: &mut Replies,
     ) -> bool {
-        if remote.received.is_none() && self.inner.node.is_known_to_run(remote.node) {
+        let forwarder = self.forwarder.as_ref();
+        let has_stalled = forwarder.is_some_and(|it| it.has_stalled(remote.node, &remote.connection));
+        if remote.received.is_none() && !has_stalled && self.inner.node.is_known_to_run(remote.node) {
             blocked.location = WaitLocation::Remote(remote);
             return false;
         }

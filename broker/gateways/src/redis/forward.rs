@@ -113,6 +113,10 @@ impl Forwarder {
         outcome
     }
 
+    pub(super) fn has_stalled(&self, node: i32, connection: &Connection) -> bool {
+        self.cluster.has_stalled_since(node, connection.opened)
+    }
+
     /// Takes the connection to `node` out of the forwarder, so that the caller can wait for a further reply on it.
     pub(super) fn take_connection(&mut self, node: i32) -> Option<Connection> {
         self.connections.remove(&node)
@@ -160,7 +164,7 @@ impl Forwarder {
         };
         let work = async {
             // Writing to a closed or stalled connection would leave the commands in doubt.
-            let connection = match open.filter(|it| it.is_alive() && !self.cluster.has_stalled_since(node, it.opened)) {
+            let connection = match open.filter(|it| it.is_alive() && !self.has_stalled(node, it)) {
                 Some(connection) => connection,
                 None => Connection {
                     stream: self.cluster.reach(node).await.ok()?,

@@ -126,6 +126,10 @@ impl Forwarder {
                 Err(error) => failed(false, &error),
                 Ok(()) => match timeout(time_limit, sender.try_send_request(request)).await {
                     Ok(Ok(response)) => return Ok(self.wrap_response(response, node, sender)),
+                    // The library blames its user if the connection's task ends, as it does after a stall.
+                    Ok(Err(mut error)) if error.error().is_user() => {
+                        failed(error.take_message().is_none(), &"the connection was closed")
+                    }
                     Ok(Err(mut error)) => failed(error.take_message().is_none(), error.error()),
                     Err(_) => failed(true, &"timed out"),
                 },
