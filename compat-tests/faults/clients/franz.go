@@ -3,10 +3,12 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"log"
+	"net"
 	"os"
 	"strconv"
 	"strings"
@@ -96,16 +98,6 @@ func member(who string) []kgo.Opt {
 		kgo.SessionTimeout(10 * time.Second), kgo.HeartbeatInterval(time.Second), kgo.FetchMaxWait(500 * time.Millisecond)}
 }
 
-// commit retries once if the connection is refused: franz-go sometimes returns that error for a broker that has just stopped.
-func commit(client *kgo.Client, records []*kgo.Record) error {
-	err := client.CommitRecords(context.Background(), records...)
-	if errors.Is(err, syscall.ECONNREFUSED) {
-		log.Printf("retrying a commit: %v", err)
-		err = client.CommitRecords(context.Background(), records...)
-	}
-	return err
-}
-
 func consume(who string) {
 	client := connect(who, member(who)...)
 	for {
@@ -123,7 +115,7 @@ func consume(who string) {
 			}
 		}
 		sayEnds("commit")
-		if err := commit(client, fetches.Records()); err != nil {
+		if err := client.CommitRecords(context.Background(), fetches.Records()...); err != nil {
 			say(who, "error", "-", -1, err.Error())
 		} else {
 			sayEnds("committed")
@@ -139,12 +131,29 @@ func connect(who string, own ...kgo.Opt) *kgo.Client {
 
 func settings(who string, own ...kgo.Opt) []kgo.Opt {
 	prefix := func() string { return time.Now().UTC().Format("15:04:05.000 ") + who + " " }
+	plain := &net.Dialer{Timeout: 10 * time.Second}
+	dial := plain.DialContext
 	if user := os.Getenv("FAULTS_USER"); user != "" {
-		own = append(own, kgo.DialTLS(), kgo.SASL(scram.Auth{User: user, Pass: os.Getenv("FAULTS_PASSWORD")}.AsSha512Mechanism()))
+		dial = (&tls.Dialer{NetDialer: plain}).DialContext
+		own = append(own, kgo.SASL(scram.Auth{User: user, Pass: os.Getenv("FAULTS_PASSWORD")}.AsSha512Mechanism()))
 	}
-	return append(own, kgo.SeedBrokers(strings.Split(bootstrap, ",")...),
+	return append(own, kgo.SeedBrokers(strings.Split(bootstrap, ",")...), kgo.Dialer(retryRefusals(dial)),
 		kgo.RequestTimeoutOverhead(3*time.Second), kgo.MetadataMinAge(250*time.Millisecond), kgo.MetadataMaxAge(5*time.Second),
 		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelInfo, prefix)))
+}
+
+type dialer = func(ctx context.Context, network, address string) (net.Conn, error)
+
+// retryRefusals makes a refused connection a retryable error. Otherwise franz-go fails a request to a coordinator if two lookups in a
+// row go to a stopped broker, once by its id and once as a seed.
+func retryRefusals(dial dialer) dialer {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		connection, err := dial(ctx, network, address)
+		if errors.Is(err, syscall.ECONNREFUSED) {
+			return nil, os.NewSyscallError("connect to "+address, syscall.ECONNREFUSED)
+		}
+		return connection, err
+	}
 }
 
 func named(topic string, index int32) string {
