@@ -1,6 +1,6 @@
 """bench/CLUSTER.md: the targets and what was found, each group with its method, and the machine."""
 
-from . import commits, headlines, method, metrics, published, report, table
+from . import commits, headlines, method, metrics, published, reference, report, table
 from .cluster_rows import ALONE, GROUPS
 from .results import Result
 from .row import OTHER, Group
@@ -58,10 +58,17 @@ def text(results: list[Result], machine: dict[str, str], is_in_headline: bool = 
     """The report on what `newest` has taken."""
     summary = Summary(results)
     setup = SETUP.format(kafka=machine.get("Apache Kafka", ""), weir=machine.get("Weir", ""), cores=machine.get("cores", "?"))
-    parts = ["# Weir compared with Apache Kafka: three brokers", report.filled(setup), "## Targets", targets(summary),
+    parts = ["# Weir compared with Apache Kafka: three brokers", report.filled(setup), _suspect(summary),
+             "## Targets", targets(summary),
              *(_group(group, results, summary, machine, is_in_headline) for group in (*GROUPS, ALONE)),
              "## Method", report.filled(METHOD), method.circumstances(results, summary, machine, (*GROUPS, ALONE))]
     return "\n\n".join(filter(None, parts)) + "\n"
+
+
+def _suspect(summary: Summary) -> str:
+    """On a slow machine three JVMs do not finish warming up, which inflates every ratio in Weir's favour."""
+    found = [f"`{row}`, {table.SERVERS[server]}: {text}" for (row, server), text in reference.doubts(summary).items()]
+    return report.filled(f"**This run is suspect; repeat it on an idle machine.** {'; '.join(found)}.") if found else ""
 
 
 def targets(summary: Summary) -> str:

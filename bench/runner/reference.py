@@ -1,4 +1,4 @@
-"""What these servers did on such a machine when it was quiet: two cores of a virtual machine, Java 17, Kafka 4.3.0.
+"""What these servers did on such a machine when it was quiet: two cores of a virtual machine, Java 17, Kafka 4.3 or 4.4.
 
 A run is doubtful where Kafka or the floor did far worse, unless the probes of the same minutes explain that. What did
 better flatters nobody.
@@ -32,6 +32,7 @@ SEEN: dict[tuple[str, str], dict[str, tuple[float, float]]] = {
     ("disk-perf/100b-large-acks-1", "kafka"): {"records_per_s": (729_000, 729_000), "cpu_s_per_gb": (4.1, 4.1)},
     ("disk-perf/1k-default-acks-1", "kafka"): {"records_per_s": (101_000, 101_000), "cpu_s_per_gb": (5.0, 5.0)},
     ("disk-perf/1k-default-acks-all", "kafka"): {"records_per_s": (104_000, 104_000), "cpu_s_per_gb": (5.4, 5.4)},
+    ("disk-warm/1k-rf3", "kafka"): {"records_per_s": (107_000, 107_000), "cpu_s_per_gb": (13.1, 13.1)},
     ("perf-consume/100b", "kafka"): {"records_per_s": (911_000, 911_000), "cpu_s_per_gb": (1.0, 1.0)},
     ("perf-consume/1k", "kafka"): {"records_per_s": (182_000, 182_000), "cpu_s_per_gb": (0.64, 0.64)},
     ("start/empty", "kafka"): {"ready_ms": (2600, 3500)},

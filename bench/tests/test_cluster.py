@@ -55,6 +55,12 @@ class Cluster(unittest.TestCase):
         self.report(result("produce/1m", "weir", load(9000) | {"errors": 3, "error_code": 6}))
         self.assertIn("3 requests were rejected, the last with error 6", paths.CLUSTER_REPORT.read_text())
 
+    def test_a_run_in_which_kafka_was_unusually_slow_is_marked(self) -> None:
+        for rate, is_suspect in ((18_000, True), (110_000, False)):
+            with self.subTest(rate=rate):
+                self.report(result("disk-warm/1k-rf3", "kafka", load(rate, cpu_seconds=0.1)))
+                self.assertEqual("This run is suspect" in paths.CLUSTER_REPORT.read_text(), is_suspect)
+
     def test_a_tree_with_changes_is_not_published(self) -> None:
         self.report(result("produce/1m", "weir", load(9000), commit="aaaaaaa" + machine.CHANGES))
         self.assertEqual(list(self.published.iterdir()), [])
