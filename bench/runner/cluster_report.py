@@ -30,9 +30,9 @@ METHODS = {
         time runs from that request until Metadata reports the replica as in sync. Another topic on the same brokers receives 500 records
         of 1 KB per second; its p99 during the catch-up is compared with its p99 just before.""",
     "failover": """The broker that leads the first of six partitions gets SIGKILL with requests in flight. Failover ends when every
-        partition has acknowledged a new record. The client is `weir-bench`, which refreshes metadata and retries every 100 ms;
-        clients with exponential backoff may take longer. Brokers use their default timeouts. The killed broker is restarted and in
-        sync before the next kill. With fewer than 100 kills, the p99 equals the maximum.""",
+        partition has acknowledged a new record. The client is `weir-bench`, which refreshes metadata and retries every 100 ms, and gives
+        up a connection attempt after 100 ms; clients with exponential backoff may take longer. Brokers use their default timeouts. The
+        killed broker is restarted and in sync before the next kill. With fewer than 100 kills, the p99 equals the maximum.""",
     "idle": """One topic of 3,000 empty partitions, measured from three seconds after all replicas are in sync, on the brokers that served the
         rows above. CPU, in percent of one core, and memory are the maximum over the brokers.""",
     "alone": """The overhead of the cluster code on a standalone broker: four partitions of one replica, acks=all. *Weir, other* is

@@ -1,7 +1,7 @@
 //! A blocking client for admin requests, such as creating and deleting topics.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::io::{self, Read, Write};
+use std::net::{TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 use super::Problem;
@@ -27,7 +27,17 @@ pub(super) struct Admin {
 
 impl Admin {
     pub(super) fn connect(server: &str) -> Result<Self, Problem> {
-        let stream = TcpStream::connect(server).map_err(|error| Problem::Connect(server.to_owned(), error))?;
+        Self::connect_within(server, ADMIN_TIMEOUT)
+    }
+
+    /// Tries each address of `server` for at most `timeout`.
+    pub(super) fn connect_within(server: &str, timeout: Duration) -> Result<Self, Problem> {
+        let failed = |error| Problem::Connect(server.to_owned(), error);
+        let mut connected = Err(io::ErrorKind::AddrNotAvailable.into());
+        for address in server.to_socket_addrs().map_err(failed)? {
+            connected = connected.or_else(|_| TcpStream::connect_timeout(&address, timeout));
+        }
+        let stream = connected.map_err(failed)?;
         stream.set_read_timeout(Some(ADMIN_TIMEOUT))?;
         stream.set_nodelay(true)?;
         Ok(Admin { stream })

@@ -16,6 +16,9 @@ use super::workload::Workload;
 const ACKS_ALL: i16 = -1;
 /// Requests in flight when the leader is killed, so that its followers' logs may differ.
 const IN_FLIGHT: i32 = 5;
+/// A SYN sent while a listener closes can go unanswered, and is retransmitted only after a second. Kafka's clients connect without
+/// blocking and refresh their metadata meanwhile, so that wait is not part of the outage.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Options of `failover`.
 #[derive(Debug, clap::Args)]
@@ -96,7 +99,8 @@ impl Options {
 
     /// Produces one record and returns the error code.
     fn produce(&self, layout: &Layout, partition: i32) -> Result<i16, Problem> {
-        let (mut leader, mut producer) = (Admin::connect(layout.leader_of(partition)?)?, self.producer(partition)?);
+        let mut leader = Admin::connect_within(layout.leader_of(partition)?, CONNECT_TIMEOUT)?;
+        let mut producer = self.producer(partition)?;
         let now = Instant::now();
         leader.send(&producer.next_request(0, now))?;
         producer.on_bytes(&leader.receive()?);
