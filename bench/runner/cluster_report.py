@@ -41,10 +41,11 @@ METHODS = {
 
 METHOD = """The clusters stay up together and run the same load one at a time, in an order that is reversed each round. All figures
 in a row come from one run. Kafka uses the JVM flags of its start script, and each node is both broker and controller. It is warmed up
-for one to two minutes on each storage medium that has a load, and on disk by 30 discarded runs of ProducerPerformance. Its throughput
-may still be rising after that, which favours Weir. Figures are medians over the rounds; rates also show the minimum and maximum. Unless
-noted, CPU (user and system) and memory (RssAnon) are sums over the brokers. A MB is 10⁶ bytes of record values, not counting
-replication. [README.md](README.md#clusters) explains how to reproduce the results."""
+for one to two minutes on each storage medium that has a load, and on disk by 30 to 150 discarded runs of ProducerPerformance, until
+its JIT compilers use less than 5 % of its CPU time. Its throughput may still be rising after that, which favours Weir.
+Figures are medians over the rounds; rates also show the minimum and maximum. Unless noted, CPU (user and system) and memory (RssAnon)
+are sums over the brokers. A MB is 10⁶ bytes of record values, not counting replication. [README.md](README.md#clusters) explains how to
+reproduce the results."""
 
 
 def newest(results: list[Result]) -> list[Result]:

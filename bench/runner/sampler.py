@@ -1,5 +1,6 @@
 """What a process uses, from /proc, where the load is a program that does not sample the broker itself."""
 
+import contextlib
 import resource
 import threading
 import time
@@ -12,7 +13,22 @@ INTERVAL_SECONDS = 0.1
 
 def cpu(pid: int) -> tuple[float, float]:
     """User and system CPU seconds so far."""
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return _cpu_of(Path(f"/proc/{pid}/stat").read_text())
+
+
+def compiler_cpu(pid: int) -> float:
+    """CPU seconds so far of a JVM's running JIT compiler threads."""
+    used = 0.0
+    for task in Path(f"/proc/{pid}/task").iterdir():
+        # The thread may have exited.
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            stat = (task / "stat").read_text()
+            used += sum(_cpu_of(stat)) if "CompilerThre)" in stat else 0
+    return used
+
+
+def _cpu_of(stat: str) -> tuple[float, float]:
+    fields = stat.rpartition(")")[2].split()
     return int(fields[11]) / CLOCK_TICKS, int(fields[12]) / CLOCK_TICKS
 
 

@@ -3,6 +3,7 @@
 import os
 import re
 import time
+from functools import partial
 
 from .. import paths
 from ..cluster import pids
@@ -10,6 +11,7 @@ from ..load import Topic
 from ..row import TOPIC_SETTINGS
 from ..sampler import Sampler
 from ..servers import kafka_java
+from ..warm import until_compiled
 from ..warm_client import FLAGS
 from .cold import forget
 from .native import fill
@@ -28,7 +30,8 @@ WARM_UP = 2
 PILOT_BYTES = 15 * 10**6
 REHEARSALS = 2
 # Kafka needs more, for each broker, before its first measurement: the native warm-up does not reach the code for idempotent producers.
-FIRST_KAFKA_REHEARSALS = 10
+# These are the minimum and the maximum.
+FIRST_KAFKA_REHEARSALS = (10, 50)
 PATIENCE_SECONDS = 300
 
 
@@ -63,9 +66,15 @@ def warm_produce(arena, name: str, row) -> dict:
     if (name, shape) not in arena.rates or shape not in arena.client.warmed:
         has_cold_jvm = arena.server(name).name == "kafka" or shape not in arena.client.warmed
         is_first = name == "kafka" and not arena.is_quick and all(server != name for server, _ in arena.rates)
-        brokers = len(pids(arena.server(name)))
-        for _ in range(1 + (FIRST_KAFKA_REHEARSALS * brokers if is_first else REHEARSALS if has_cold_jvm else 1)):
-            sized(arena.seconds * (LENGTH if has_cold_jvm else 1 / 2))
+        rehearse = partial(sized, arena.seconds * (LENGTH if has_cold_jvm else 1 / 2))
+        rehearse()
+        if is_first:
+            brokers = pids(arena.server(name))
+            least, most = (runs * len(brokers) for runs in FIRST_KAFKA_REHEARSALS)
+            print(f"{name}: {until_compiled(rehearse, brokers, least, most)}", flush=True)
+        else:
+            for _ in range(REHEARSALS if has_cold_jvm else 1):
+                rehearse()
         arena.client.warmed.add(shape)
         arena.rehearsed.add((f"perf-{size}", name))
         arena.settle(name)
