@@ -67,7 +67,7 @@ def text(results: list[Result], machine: dict[str, str], is_in_headline: bool = 
 
 
 def _suspect(summary: Summary) -> str:
-    """On a slow machine three JVMs do not finish warming up, which inflates every ratio in Weir's favour."""
+    """A busy host slows three JVMs more than it slows Weir, which inflates the ratios."""
     found = [f"`{row}`, {table.SERVERS[server]}: {text}" for (row, server), text in reference.doubts(summary).items()]
     return report.filled(f"**This run is suspect; repeat it on an idle machine.** {'; '.join(found)}.") if found else ""
 

@@ -38,7 +38,12 @@ def _headline(summary: Summary) -> str:
     if not (figures := headlines.figures(summary)):
         return ""
     return "\n\n".join([f"## {headlines.TITLE}", f"![{headlines.TITLE}]({paths.CHARTS.name}/{headlines.CHART})", figures,
-                        filled(headlines.METHOD), f"To reproduce:\n\n```\n{headlines.COMMAND}\n```"])
+                        filled(headlines.METHOD + _cluster_warning(summary)), f"To reproduce:\n\n```\n{headlines.COMMAND}\n```"])
+
+
+def _cluster_warning(summary: Summary) -> str:
+    found = reference.doubts(summary).get((headlines.CLUSTER_ROW, "kafka"))
+    return f" **The ratios for three brokers may favour Weir**: Kafka was slower than on an idle machine ({found})." if found else ""
 
 
 def _targets(groups: list[Group], summary: Summary) -> str:

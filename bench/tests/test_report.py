@@ -66,6 +66,16 @@ class Report(unittest.TestCase):
                 publish.publish_cluster(cluster, False)
             self.assertEqual(["4,321" in file.read_text() for file in (self.written, paths.CLUSTER_REPORT)], [is_same, not is_same])
 
+    def test_the_headline_warns_of_a_slow_kafka_cluster(self) -> None:
+        self.report(result(PERF, "weir", load(1)))
+        for rate, is_suspect in ((18_000, True), (110_000, False)):
+            cluster = self.folder / paths.CLUSTER
+            cluster.mkdir(exist_ok=True)
+            save(cluster, *(result("disk-warm/1k-rf3", name, load(rate, cpu_seconds=0.1)) for name in ("kafka", "weir")))
+            with redirect_stdout(io.StringIO()):
+                publish.publish_cluster(cluster, False)
+            self.assertEqual("may favour Weir" in " ".join(self.written.read_text().split()), is_suspect)
+
     def test_a_slow_durable_floor_lowers_the_rate_target(self) -> None:
         for floor, expected in ((1200, "≥ 1 × kafka: 0.80 ×"), (900, "≥ 0.95 × floor-durable: 0.89 ×")):
             rates = {"kafka": 1000, "weir": 800, "floor-durable": floor}
