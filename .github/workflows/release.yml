@@ -19,7 +19,7 @@ jobs:
     timeout-minutes: 240
     container:
       # The same Debian release as the Dockerfile. A binary linked with the runner's newer glibc would not run on it.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests create namespaces and mounts.
       options: --privileged
     steps:

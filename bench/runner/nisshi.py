@@ -26,8 +26,7 @@ def install() -> None:
         return
     print(f"building Nisshi {VERSION}", flush=True)
     with tempfile.TemporaryDirectory(prefix="nisshi-build-", dir=paths.TARGET) as build:
-        # Its dependency `rama` declares Rust 1.96, but compiles with 1.95.
-        command = ["cargo", "install", "nisshi", "--version", VERSION, "--locked", "--ignore-rust-version", "--no-default-features",
+        command = ["cargo", "install", "nisshi", "--version", VERSION, "--locked", "--no-default-features",
                    "--features", "libsql,dynostore", "--root", str(ROOT), "--target-dir", build,
                    *(f"--config=profile.release.package.{crate}.opt-level=0" for crate in UNOPTIMIZED)]
         if subprocess.run(command, stdin=subprocess.DEVNULL).returncode != 0:

@@ -4,7 +4,7 @@
 #   docker build -t weir-testcontainers --target testcontainers -f broker/package/Dockerfile .
 #
 # The build needs 12 GB of memory.
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends busybox-static ca-certificates libgssapi-krb5-2 python3 tzdata
 WORKDIR /source
 COPY . .

@@ -9,12 +9,11 @@ use std::cell::Cell;
 use std::ffi::c_long;
 use std::time::{Duration, Instant};
 
-use libmimalloc_sys::{mi_collect, mi_option_set_default, mi_option_t};
+use libmimalloc_sys::{mi_collect, mi_option_purge_delay, mi_option_set_default};
 use mimalloc::MiMalloc;
 
-/// mimalloc's `purge_delay` option (the bindings have no name for it) and its value: milliseconds until freed memory
-/// returns to the OS. With the default of one second, freed batches and responses add up across threads.
-const PURGE_DELAY: (mi_option_t, c_long) = (15, 20);
+/// The time until freed memory returns to the OS. With the default of one second, freed batches and responses add up across threads.
+const PURGE_DELAY_MS: c_long = 20;
 /// Smaller allocations are too frequent to read the clock.
 const MIN_TIMED_BYTES: usize = 4 << 10;
 
@@ -32,9 +31,8 @@ pub(crate) struct Allocator {
 impl Allocator {
     /// Call before a second thread starts.
     pub(crate) fn configure() {
-        let (option, value) = PURGE_DELAY;
         // SAFETY: this only sets an integer option.
-        unsafe { mi_option_set_default(option, value) };
+        unsafe { mi_option_set_default(mi_option_purge_delay, PURGE_DELAY_MS) };
     }
 
     #[inline]

@@ -109,13 +109,10 @@ part_portability() {
 
 # Type-checks for macOS. Nothing is linked, so no C cross-compiler is needed.
 part_macos() {
-    local mac=aarch64-apple-darwin toolchain=$tools/rust-macos
-    if [ ! -d "$toolchain" ] && ! rustup target add "$mac"; then
-        toolchains micromamba
-        micromamba create --yes --quiet --prefix "$toolchain" --channel conda-forge --no-deps \
-            {rust,"rust-std-$(rustc --print host-tuple)","rust-std-$mac"}=1.96.0
-    fi
-    PATH=$toolchain/bin:$PATH CC_aarch64_apple_darwin=true AR_aarch64_apple_darwin=true \
+    local mac=aarch64-apple-darwin
+    toolchains rustup
+    rustup target add "$mac"
+    CC_aarch64_apple_darwin=true AR_aarch64_apple_darwin=true \
         cargo check --locked --quiet --target-dir target/macos --target "$mac" -p weir -p weir-broker
 }
 

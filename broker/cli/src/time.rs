@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use jiff::civil::{Date, DateTime};
-use jiff::{Span, Timestamp, Zoned};
+use jiff::{Span, Timestamp, ZonedDateTime};
 
 /// The error message that lists the accepted formats.
 const EXPECTED_TIME_MESSAGE: &str = "expected a time: -1h or 15m (ago), +1h (from now), now, today, yesterday, 2026-01-31, \"2026-01-31 08:00\" \
@@ -16,10 +16,10 @@ const MAX_INTERVAL: Duration = Duration::from_secs(366 * 86_400);
 
 /// Parses an absolute or relative time into ms since 1970. The time zone defaults to the local one (`TZ`).
 pub(super) fn parse_time(text: &str) -> Result<i64, String> {
-    parse_relative_to(text.trim(), &Zoned::now())
+    parse_relative_to(text.trim(), &ZonedDateTime::now())
 }
 
-fn parse_relative_to(text: &str, now: &Zoned) -> Result<i64, String> {
+fn parse_relative_to(text: &str, now: &ZonedDateTime) -> Result<i64, String> {
     const TOO_EARLY: &str = "the time is before 1970";
     let ms = match text.parse::<i64>() {
         Ok(1..MIN_TIMESTAMP_MS) => {
@@ -38,8 +38,8 @@ fn parse_relative_to(text: &str, now: &Zoned) -> Result<i64, String> {
     }
 }
 
-fn parse_date_or_span(text: &str, now: &Zoned) -> Option<Timestamp> {
-    let start_of = |date: Date| Some(date.to_zoned(now.time_zone().clone()).ok()?.timestamp());
+fn parse_date_or_span(text: &str, now: &ZonedDateTime) -> Option<Timestamp> {
+    let start_of = |date: Date| Some(date.to_zoned_datetime(now.time_zone().clone()).ok()?.timestamp());
     match text {
         "now" => return Some(now.timestamp()),
         "today" => return start_of(now.date()),
@@ -52,7 +52,7 @@ fn parse_date_or_span(text: &str, now: &Zoned) -> Option<Timestamp> {
     }
     // A local date and time. A bare date parses as midnight.
     if let Ok(time) = text.parse::<DateTime>() {
-        return Some(time.to_zoned(now.time_zone().clone()).ok()?.timestamp());
+        return Some(time.to_zoned_datetime(now.time_zone().clone()).ok()?.timestamp());
     }
     let is_short = text.contains(|letter: char| letter.is_ascii_digit()) && !text.starts_with(['P', 'p']);
     let span: Span = is_short.then(|| text.parse().ok())??;
@@ -68,7 +68,7 @@ pub(super) fn parse_seconds(text: &str) -> Result<u64, String> {
     if let Ok(seconds) = text.parse() {
         return Ok(seconds);
     }
-    let now = Zoned::now();
+    let now = ZonedDateTime::now();
     let span: Span = text.parse().map_err(|_| expected())?;
     let end = now.checked_add(span).map_err(|_| expected())?;
     u64::try_from(end.timestamp().as_second() - now.timestamp().as_second()).map_err(|_| expected())
@@ -122,7 +122,7 @@ mod tests {
     fn parses_relative_and_local_times() {
         const HOUR: i64 = 3_600_000;
         let now: Timestamp = "2026-01-31T10:30:00Z".parse().unwrap();
-        let here = now.to_zoned(TimeZone::fixed(Offset::constant(2)));
+        let here = now.to_zoned_datetime(TimeZone::fixed(Offset::constant(2)));
         let read = |text: &str| parse_relative_to(text, &here).map(format_time);
         let ago = |text: &str| (now.as_millisecond() - parse_relative_to(text, &here).unwrap()) / 1000;
         for text in ["-1h", "1h", "1h ago", "1 hour ago", "-60m", "60 min"] {

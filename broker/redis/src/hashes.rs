@@ -14,7 +14,7 @@ fn set_fields(rows: &mut dyn Rows, args: &[Bytes], command: &str) -> Result<i64,
         return Err(wrong_arity(command));
     }
     let (mut hash, mut added) = (Collection::open(rows, &args[1], Hash)?, 0);
-    for pair in args[2..].chunks_exact(2) {
+    for pair in args[2..].as_chunks::<2>().0 {
         added += i64::from(hash.set(rows, &pair[0], &pair[1])?);
     }
     hash.save(rows).map(|()| added)

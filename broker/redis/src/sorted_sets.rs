@@ -62,7 +62,9 @@ pub(crate) fn zincrby(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) ->
 
 fn add(rows: &mut dyn Rows, key: &Bytes, pairs: &[Bytes], options: &ZaddOptions, out: &mut Replies) -> Done {
     let pairs = pairs
-        .chunks_exact(2)
+        .as_chunks::<2>()
+        .0
+        .iter()
         .map(|pair| Some((score::parse_strict(&pair[0])?, &pair[1])));
     let pairs = pairs.collect::<Option<Vec<_>>>().ok_or(NOT_A_FLOAT)?;
     let (mut set, mut count, mut last) = (Collection::open(rows, key, Sorted)?, 0, None);

@@ -214,10 +214,10 @@ pub(super) fn msetnx(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> 
     Ok(())
 }
 
-fn key_value_pairs<'w>(args: &'w [Bytes], command: &str) -> Result<std::slice::ChunksExact<'w, Bytes>, Halt> {
+fn key_value_pairs<'w>(args: &'w [Bytes], command: &str) -> Result<&'w [[Bytes; 2]], Halt> {
     match args.len().is_multiple_of(2) {
         true => Err(super::commands::wrong_arity(command)),
-        false => Ok(args[1..].chunks_exact(2)),
+        false => Ok(args[1..].as_chunks().0),
     }
 }
 

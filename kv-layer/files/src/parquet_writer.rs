@@ -162,7 +162,7 @@ impl ColumnBuffer {
     /// `scratch` is reused between columns.
     fn write(self, writer: &mut ColumnWriter<'_>, scratch: &mut Vec<ByteArray>) -> Result<usize> {
         let definitions = Some(&self.definitions[..]);
-        let repetitions = Some(&self.repetitions[..]).filter(|_| self.is_repeated);
+        let repetitions = self.is_repeated.then_some(&self.repetitions[..]);
         let bytes = Bytes::from(self.bytes);
         let spans = std::iter::once(&0).chain(&self.ends).zip(&self.ends);
         let arrays = spans.map(|(start, end)| ByteArray::from(bytes.slice(*start..*end)));

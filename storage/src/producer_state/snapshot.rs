@@ -78,8 +78,12 @@ impl Appendix {
         }
         let (count, rest) = bytes.strip_prefix(APPENDIX_MAGIC)?.split_first_chunk()?;
         let (ended, aborted) = rest.split_at_checked(u32::from_be_bytes(*count) as usize * ENDED_TXN_SIZE)?;
-        let pair = |mut fields: &[u8]| (fields.get_i64(), fields.get_i64());
-        let summary = |mut fields: &[u8]| {
+        let pair = |entry: &[u8; ENDED_TXN_SIZE]| {
+            let mut fields = &entry[..];
+            (fields.get_i64(), fields.get_i64())
+        };
+        let summary = |entry: &[u8; ABORT_SUMMARY_SIZE]| {
+            let mut fields = &entry[..];
             let (segment_base, lowest_first) = (fields.get_i64(), fields.get_i64());
             let (count, crc) = (fields.get_u32(), fields.get_u32());
             Witness {
@@ -89,8 +93,13 @@ impl Appendix {
             }
         };
         aborted.len().is_multiple_of(ABORT_SUMMARY_SIZE).then(|| Appendix {
-            ended: ended.chunks_exact(ENDED_TXN_SIZE).map(pair).collect(),
-            aborted: aborted.chunks_exact(ABORT_SUMMARY_SIZE).map(summary).collect(),
+            ended: ended.as_chunks::<ENDED_TXN_SIZE>().0.iter().map(pair).collect(),
+            aborted: aborted
+                .as_chunks::<ABORT_SUMMARY_SIZE>()
+                .0
+                .iter()
+                .map(summary)
+                .collect(),
         })
     }
 }
@@ -190,7 +199,7 @@ impl ProducerStates {
             return Err(SnapshotError::Crc { found, expected });
         }
         let mut states = Self::new(max_producers);
-        for (slot, bytes) in entries.chunks_exact(ENTRY_SIZE).enumerate() {
+        for (slot, bytes) in entries.as_chunks::<ENTRY_SIZE>().0.iter().enumerate() {
             let (producer_id, entry, is_valid) = decode_entry(bytes);
             // The entries of one producer must be adjacent.
             let is_next = states

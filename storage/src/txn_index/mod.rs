@@ -96,7 +96,7 @@ pub fn encode(entries: &[Aborted]) -> Vec<u8> {
 
 /// Decodes a `.txnindex`, ignoring a partial last entry.
 pub fn decode(bytes: &[u8]) -> impl Iterator<Item = Aborted> {
-    bytes.chunks_exact(ENTRY_SIZE).map(|entry| {
+    bytes.as_chunks::<ENTRY_SIZE>().0.iter().map(|entry| {
         let (fields, _) = entry[2..].as_chunks();
         Aborted {
             producer_id: i64::from_be_bytes(fields[0]),

@@ -109,7 +109,7 @@ impl Filesystem for BlockFile {
         reply.attr(&TTL, &self.attributes(ino));
     }
 
-    fn open(&self, _req: &Request, _ino: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, _req: &Request, _ino: INodeNo, _flags: OpenFlags, _kill_suid_gid: bool, reply: ReplyOpen) {
         // Bypass FUSE's page cache, so that each write of the loop device arrives here immediately.
         reply.opened(FileHandle(0), FopenFlags::FOPEN_DIRECT_IO);
     }

@@ -134,7 +134,8 @@ pub(crate) async fn create(
     }
     let last = errors.pop();
     for problem in errors {
-        problem.end();
+        // The last error determines the exit code.
+        _ = problem.end();
     }
     last.map_or(Ok(()), Err)
 }

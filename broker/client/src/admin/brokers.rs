@@ -98,7 +98,7 @@ impl Cluster {
             )?;
             for topic in &response.responses {
                 for partition in topic.partitions.iter().filter(|it| !if_deleted.skips(it.error_code)) {
-                    let subject = format_args!("{}-{}", &*topic.name, partition.partition_index);
+                    let subject = format_args!("{}-{}", *topic.name, partition.partition_index);
                     check_error_code(partition.error_code, &partition.error_message, subject)?;
                 }
             }

@@ -217,7 +217,7 @@ impl Limits {
 
 /// Subtracts `count` if that much is left.
 fn try_reserve(left: &AtomicUsize, count: usize) -> bool {
-    left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(count))
+    left.try_update(Relaxed, Relaxed, |left| left.checked_sub(count))
         .is_ok()
 }
 

@@ -48,7 +48,7 @@ impl ConnectionLimits {
             return Err(LimitReached::Address);
         }
         let one_more = |open| (open < max_connections).then_some(open + 1);
-        if self.open.fetch_update(SeqCst, SeqCst, one_more).is_err() {
+        if self.open.try_update(SeqCst, SeqCst, one_more).is_err() {
             return Err(LimitReached::Broker);
         }
         entry.insert(count + 1);

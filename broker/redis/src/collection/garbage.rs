@@ -143,7 +143,12 @@ impl Collection {
 }
 
 fn decode_page_numbers(record: &[u8]) -> Vec<u64> {
-    record.chunks_exact(8).map(sequence_or_score).collect()
+    record
+        .as_chunks::<8>()
+        .0
+        .iter()
+        .map(|number| sequence_or_score(number))
+        .collect()
 }
 
 fn encode_page_numbers(pages: &[u64]) -> Option<Bytes> {

@@ -145,16 +145,18 @@ fn little_endian(bytes: &[u8]) -> u64 {
 }
 
 fn decode_dense(body: &[u8]) -> Vec<u8> {
-    let groups = body.chunks_exact(3).map(little_endian);
+    let groups = body.as_chunks::<3>().0.iter().map(|group| little_endian(group));
     groups
         .flat_map(|group| [0, 6, 12, 18].map(|shift| (group >> shift) as u8 & 63))
         .collect()
 }
 
 fn encode_dense(registers: &[u8]) -> Vec<u8> {
-    let group = |four: &[u8]| four.iter().rev().fold(0, |group, value| group << 6 | u32::from(*value));
+    let group = |four: &[u8; 4]| four.iter().rev().fold(0, |group, value| group << 6 | u32::from(*value));
     registers
-        .chunks_exact(4)
+        .as_chunks::<4>()
+        .0
+        .iter()
         .map(group)
         .flat_map(|group| [0, 8, 16].map(|shift| (group >> shift) as u8))
         .collect()

@@ -46,7 +46,7 @@ impl Script {
     pub(super) fn skips_inline_run(&self) -> bool {
         let skip =
             |calls: u32| (calls > 2 && !calls.is_multiple_of(INLINE_RETRY_INTERVAL)).then(|| calls.wrapping_add(1));
-        self.slow_calls.fetch_update(Relaxed, Relaxed, skip).is_ok()
+        self.slow_calls.try_update(Relaxed, Relaxed, skip).is_ok()
     }
 
     pub(super) fn record_inline_run(&self, has_finished: bool) {

@@ -91,7 +91,7 @@ impl Printer {
         for field in &fields {
             let Some(oneof) = field.containing_oneof().filter(|oneof| !oneof.is_synthetic()) else {
                 self.print_messages_before(
-                    Some(&field.kind()).filter(|_| field.is_map() || field.is_group()),
+                    (field.is_map() || field.is_group()).then_some(&field.kind()),
                     &mut pending,
                 );
                 self.print_field(field.field_descriptor_proto(), &field.kind(), &field.options(), false);
@@ -114,7 +114,7 @@ impl Printer {
             }
         }
         for extension in extensions {
-            self.print_messages_before(Some(&extension.kind()).filter(|_| extension.is_group()), &mut pending);
+            self.print_messages_before(extension.is_group().then_some(&extension.kind()), &mut pending);
             self.print_block(
                 &format!("extend .{}", extension.containing_message().full_name()),
                 |this| {

@@ -217,8 +217,8 @@ pub(super) fn encode(value: &Value, out: &mut Vec<u8>) {
     match value {
         Value::Null => out.push(b'0'),
         Value::Bool(truth) => out.push(if *truth { b't' } else { b'f' }),
-        Value::Int(number) => out.extend([b'i'].iter().chain(&number.to_be_bytes())),
-        Value::Float(number) => out.extend([b'd'].iter().chain(&number.to_be_bytes())),
+        Value::Int(number) => out.extend(b"i".iter().chain(&number.to_be_bytes())),
+        Value::Float(number) => out.extend(b"d".iter().chain(&number.to_be_bytes())),
         Value::Numeric(number) => {
             let text = number.to_string();
             sized(out, b'n', text.len(), text.as_bytes());

@@ -57,7 +57,7 @@ impl<'f> CsvReader<'f> {
             .for_each(|cell| note_encoding(At::Line(head.line), cell));
         let mut sums = None;
         each_row(file, &head, |at, cells| {
-            sums = Some(at).filter(|_| !head.is_export && is_totals_row(cells));
+            sums = (!head.is_export && is_totals_row(cells)).then_some(at);
             for (cell, profile) in cells.iter().zip(&mut profile) {
                 note_encoding(at, cell);
                 profile.observe(at, &decode_text(cell), decimal);

@@ -69,7 +69,7 @@ impl<'a> Number<'a> {
     /// The value, if it is an integer that fits an `i64`.
     #[inline(always)]
     pub fn int(&self) -> Option<i64> {
-        let digits = Some(self.digits).filter(|_| self.is_whole() && self.count <= MAX_DIGITS_WITHOUT_OVERFLOW)?;
+        let digits = (self.is_whole() && self.count <= MAX_DIGITS_WITHOUT_OVERFLOW).then_some(self.digits)?;
         match self.text[0] {
             b'-' => 0i64.checked_sub_unsigned(digits),
             _ => digits.try_into().ok(),

@@ -74,7 +74,7 @@ impl ShardLoader<'_> {
     pub(crate) fn load(&mut self, listed: &[u8], file: u16, start: i64, expiries: &Expiries) {
         let words =
             |entry: &[u8]| [0, 8, 16].map(|at| u64::from_le_bytes(entry[at..at + 8].try_into().expect("eight bytes")));
-        let mut entries = listed.chunks_exact(KEY_ENTRY_LEN);
+        let mut entries = listed.as_chunks::<KEY_ENTRY_LEN>().0.iter();
         while let Some(entry) = entries.next() {
             let [low, offset, bytes] = words(entry);
             let checksum = u32::from_le_bytes(*entry.last_chunk().expect("four bytes"));

@@ -166,7 +166,7 @@ impl Iterator for Search {
             }
             if let Some((hash, offset)) = self.found.next() {
                 self.prefetched -= 1;
-                self.ordered_offset = Some(offset).filter(|_| self.ranges.is_empty() && self.start_offset.is_some());
+                self.ordered_offset = (self.ranges.is_empty() && self.start_offset.is_some()).then_some(offset);
                 if self.seen.insert(hash)
                     && let Some(row) = self.table.latest_row(hash).transpose()
                 {

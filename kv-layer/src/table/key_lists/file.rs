@@ -149,12 +149,17 @@ impl KeyList {
             return None;
         }
         let (mut blocks, mut position) = (Vec::new(), 0);
-        for block in index[..index_len as usize].chunks_exact(SHARDS * SECTION_LEN) {
+        for block in index[..index_len as usize].as_chunks::<{ SHARDS * SECTION_LEN }>().0 {
             let section = |mut bytes: &[u8]| ShardSection {
                 entries: bytes.get_u32_le(),
                 checksum: bytes.get_u32_le(),
             };
-            let sections: Vec<ShardSection> = block.chunks_exact(SECTION_LEN).map(section).collect();
+            let sections: Vec<ShardSection> = block
+                .as_chunks::<SECTION_LEN>()
+                .0
+                .iter()
+                .map(|it| section(it))
+                .collect();
             let entries: u64 = sections.iter().map(|section| u64::from(section.entries)).sum();
             blocks.push((position, sections));
             position += entries * KEY_ENTRY_LEN as u64;

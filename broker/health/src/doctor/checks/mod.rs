@@ -58,7 +58,11 @@ pub fn run_all(facts: &Facts) -> Vec<Finding> {
     }
     cluster::check_topics(facts, &mut out);
     // If a broker is down, the cluster size is unknown.
-    let count = Some(facts.brokers.len()).filter(|_| facts.health.iter().all(|(_, it)| it.kind != "broker_missing"));
+    let count = facts
+        .health
+        .iter()
+        .all(|(_, it)| it.kind != "broker_missing")
+        .then_some(facts.brokers.len());
     cluster::check_brokers(&facts.brokers, count, out.for_subject("the cluster"));
     for broker in &facts.brokers {
         cluster::check_settings(broker, count, out.for_subject(format!("broker {}", broker.id)));

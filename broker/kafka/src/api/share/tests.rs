@@ -115,7 +115,7 @@ impl Fixture {
         let acks = AcknowledgementBatch::default()
             .with_last_offset(verdicts.len() as i64 - 1)
             .with_acknowledge_types(verdicts.to_vec());
-        let acks = Vec::from_iter(Some(acks).filter(|_| !verdicts.is_empty()));
+        let acks = Vec::from_iter((!verdicts.is_empty()).then_some(acks));
         let topic = FetchTopic::default()
             .with_topic_id(self.key.topic_id)
             .with_partitions(vec![FetchPartition::default().with_acknowledgement_batches(acks)]);

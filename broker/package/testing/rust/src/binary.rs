@@ -20,8 +20,7 @@ pub(crate) fn find(binary: Option<&Path>) -> Result<PathBuf, StartError> {
     });
     #[cfg(not(carries_broker))]
     on_path().ok_or_else(|| {
-        let text =
-            "the broker's binary `weir` is not on PATH, and this package was built without it: install Weir, or \
+        let text = "the broker's binary `weir` is not on PATH, and this package was built without it: install Weir, or \
                     set WEIR_BIN to the path of the binary";
         StartError::NoBinary(text.to_owned())
     })
@@ -45,7 +44,7 @@ fn on_path() -> Option<PathBuf> {
 
 #[cfg(carries_broker)]
 mod carried {
-    use std::fs::{create_dir_all, metadata, rename, DirBuilder, File};
+    use std::fs::{DirBuilder, File, create_dir_all, metadata, rename};
     use std::io::{self, Write as _};
     use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
     use std::path::{Path, PathBuf};

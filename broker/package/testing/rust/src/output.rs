@@ -1,6 +1,6 @@
 //! Captures the broker's output in an unlinked file, which needs no draining or cleanup.
 
-use std::fs::{remove_file, File};
+use std::fs::{File, remove_file};
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::sync::atomic::{AtomicU64, Ordering};

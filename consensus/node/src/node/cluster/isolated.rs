@@ -110,7 +110,7 @@ mod tests {
     #[test]
     fn no_candidates_if_no_peer_can_be_leader() {
         for (two, three) in [(Dead, Silent), (Fenced, Fenced), (Offline, Fenced), (Healthy, Dead)] {
-            let claimant = Some(3).filter(|_| three != Silent);
+            let claimant = (three != Silent).then_some(3);
             assert_eq!(
                 leader_candidates(claimant, &[(2, two), (3, three)], 3),
                 [0; 0],

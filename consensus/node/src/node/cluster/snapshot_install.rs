@@ -189,7 +189,7 @@ impl Node {
         // the source may lag, and commits may need this replica.
         let frozen_until_ms = &partition.peer_disks.frozen_until_ms;
         let was_frozen = frozen_until_ms
-            .fetch_update(Relaxed, Relaxed, |until_ms| (until_ms > 0).then_some(u64::MAX))
+            .try_update(Relaxed, Relaxed, |until_ms| (until_ms > 0).then_some(u64::MAX))
             .is_ok();
         let transferred = self.download_segments(partition, manifest, source, paused, &mut bytes);
         match transferred.is_ok() && partition.needs_backfill_from(manifest.start_offset) {

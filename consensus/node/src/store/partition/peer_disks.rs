@@ -54,7 +54,7 @@ impl PeerDisks {
         self.reports
             .lock()
             .retain(|_, (_, at_ms)| now_ms < *at_ms + REPORT_TTL_MS);
-        _ = (self.frozen_until_ms).fetch_update(Relaxed, Relaxed, |until_ms| {
+        _ = (self.frozen_until_ms).try_update(Relaxed, Relaxed, |until_ms| {
             (1..=now_ms).contains(&until_ms).then_some(0)
         });
     }

@@ -199,7 +199,7 @@ fn write(addresses: &Addresses, protocol: Protocol, key: &str, row: &Row, stop: 
             longest = longest.max(last.elapsed());
             last = Instant::now();
             // Reconnect to a random node every 20 writes.
-            client = Some(open).filter(|_| number % 20 != 0);
+            client = (number % 20 != 0).then_some(open);
         }
     }
     longest

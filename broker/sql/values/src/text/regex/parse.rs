@@ -152,7 +152,7 @@ impl Parser<'_> {
                 return Ok(None);
             }
         };
-        let is_greedy = Some(!self.take("?")).filter(|_| has_preference);
+        let is_greedy = has_preference.then_some(!self.take("?"));
         Ok(Some(Quantifier { min, max, is_greedy }))
     }
 
