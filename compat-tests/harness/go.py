@@ -28,7 +28,7 @@ def build(program: Path, *arguments: str) -> None:
     """Runs `go build` in the clients' module. All callers use the same compiler flags, and so share compiled packages."""
     go = shutil.which("go")
     if not go:
-        raise Failure("go is not installed; the Go clients need Go 1.26 or newer")
+        raise Failure("go is not installed; the Go clients need Go 1.27 or newer")
     # No C, inlining or debug information, and fewer garbage collections in the compiler: all shorten a cold build.
     run([go, "build", "-trimpath", "-gcflags=all=-l -dwarf=false", "-ldflags=-s -w", "-o", str(program), *arguments],
         paths.TARGET / "go.log", "building the Go clients", cwd=SOURCES, env=os.environ | {"CGO_ENABLED": "0", "GOGC": "400"})

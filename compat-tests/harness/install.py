@@ -14,7 +14,7 @@ from pathlib import Path
 from . import java, paths
 from .process import Failure, run
 
-DEPENDENCY_PLUGIN = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies"
+DEPENDENCY_PLUGIN = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies"
 
 # Steps that failed in this run. Many suites share a step, and each would otherwise wait for its timeout again.
 _failed: dict[str, Exception] = {}
@@ -95,7 +95,7 @@ def npm(name: str, sources: Path, folder: Path) -> None:
             f"installing the packages of {name}", cwd=folder, env=os.environ)
 
     if not shutil.which("npm"):
-        raise Failure("npm is not installed; programs in JavaScript need Node.js 18 or newer, and npm")
+        raise Failure("npm is not installed; programs in JavaScript need Node.js 26 or newer, and npm")
     when_changed(name, [sources / "package-lock.json", *sorted(sources.glob("*.js"))], copy)
 
 

@@ -13,7 +13,7 @@ def binary(name: str) -> str:
     """The path of a program of the JDK."""
     found = shutil.which(name)
     if not found:
-        raise Failure(f"{name} is not installed; the tests need a JDK 17 or newer and Maven")
+        raise Failure(f"{name} is not installed; the tests need a JDK 25 or newer and Maven")
     return found
 
 

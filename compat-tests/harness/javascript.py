@@ -17,7 +17,7 @@ LOCK = SOURCES / "package-lock.json"
 def _node() -> str:
     node = shutil.which("node")
     if not node:
-        raise Failure("node is not installed; the JavaScript client needs Node.js 18 or newer, and npm")
+        raise Failure("node is not installed; the JavaScript client needs Node.js 26 or newer, and npm")
     return node
 
 

@@ -50,6 +50,6 @@ def _run(pass_: Run, _: Broker) -> None:
 
 
 SUITES = [
-    Suite("schemas", "Schemas: serializers of Python and Go, Java's registry client", lambda: "2.16.1, 2.6.1, 7.5.3", _prepare,
+    Suite("schemas", "Schemas: serializers of Python and Go, Java's registry client", lambda: "2.16.2, 2.16.1, 7.5.3", _prepare,
           body=_run, restarts=False),
 ]

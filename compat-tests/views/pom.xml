@@ -18,7 +18,7 @@
     <dependency>
       <groupId>io.apicurio</groupId>
       <artifactId>apicurio-registry-utils-converter</artifactId>
-      <version>2.6.8.Final</version>
+      <version>2.6.13.Final</version>
       <exclusions>
         <exclusion>
           <groupId>*</groupId>
@@ -29,7 +29,7 @@
     <dependency>
       <groupId>io.apicurio</groupId>
       <artifactId>apicurio-registry-serdes-avro-serde</artifactId>
-      <version>2.6.8.Final</version>
+      <version>2.6.13.Final</version>
       <exclusions>
         <exclusion>
           <groupId>io.apicurio</groupId>

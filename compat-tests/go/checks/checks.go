@@ -101,7 +101,8 @@ func (c *Checks) line(fields ...string) {
 
 // describe adds the places in the checks that led to a failure; called while the panic unwinds.
 func describe(problem any) string {
-	text := fmt.Sprint(problem)
+	var text strings.Builder
+	text.WriteString(fmt.Sprint(problem))
 	callers := make([]uintptr, 50)
 	frames := runtime.CallersFrames(callers[:runtime.Callers(1, callers)])
 	shown := 0
@@ -109,11 +110,11 @@ func describe(problem any) string {
 		frame, more := frames.Next()
 		own := strings.Contains(frame.Function, "weir/compat/") && !strings.Contains(frame.Function, "weir/compat/checks")
 		if own && shown < 3 {
-			text += fmt.Sprintf(" at %s:%d", frame.File[strings.LastIndexByte(frame.File, '/')+1:], frame.Line)
+			text.WriteString(fmt.Sprintf(" at %s:%d", frame.File[strings.LastIndexByte(frame.File, '/')+1:], frame.Line))
 			shown++
 		}
 		if !more {
-			return text
+			return text.String()
 		}
 	}
 }

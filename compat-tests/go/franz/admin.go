@@ -32,7 +32,7 @@ func (c *Client) CreateTopic(topic client.NewTopic) error {
 	}
 	for name, value := range topic.Configs {
 		config := kmsg.NewCreateTopicsRequestTopicConfig()
-		config.Name, config.Value = name, kmsg.StringPtr(value)
+		config.Name, config.Value = name, new(value)
 		wanted.Configs = append(wanted.Configs, config)
 	}
 	request := kmsg.NewPtrCreateTopicsRequest()

@@ -62,8 +62,7 @@ func (p *producer) Send(records []record.Record) []client.Answer {
 	for index, each := range messages {
 		answers[index] = client.Answer{Partition: each.Partition, Offset: each.Offset}
 	}
-	var failed sarama.ProducerErrors
-	if errors.As(err, &failed) {
+	if failed, ok := errors.AsType[sarama.ProducerErrors](err); ok {
 		for _, each := range failed {
 			answers[each.Msg.Metadata.(int)].Err = each.Err
 		}

@@ -87,8 +87,7 @@ func (p *producer) Send(records []record.Record) []client.Answer {
 
 // failed are the messages that were not taken; all, if the error is not about single ones.
 func (p *producer) failed(messages []kafka.Message, err error) []kafka.Message {
-	var each kafka.WriteErrors
-	if !errors.As(err, &each) {
+	if _, ok := errors.AsType[kafka.WriteErrors](err); !ok {
 		return messages
 	}
 	p.mutex.Lock()

@@ -10,7 +10,7 @@
   <packaging>pom</packaging>
 
   <properties>
-    <engine.version>2.2.0</engine.version>
+    <engine.version>2.2.1</engine.version>
   </properties>
 
   <dependencies>

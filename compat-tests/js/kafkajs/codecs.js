@@ -1,6 +1,8 @@
 // The codecs that kafkajs leaves to others: it has gzip only.
 
-import zstd from '@mongodb-js/zstd'
+import { promisify } from 'node:util'
+import zlib from 'node:zlib'
+
 import kafkajs from 'kafkajs'
 import snappy from 'kafkajs-snappy'
 import lz4 from 'lz4-napi'
@@ -17,7 +19,7 @@ export function registerCodecs() {
     decompress: buffer => lz4.decompressFrame(buffer),
   })
   CompressionCodecs[CompressionTypes.ZSTD] = () => ({
-    compress: encoder => zstd.compress(encoder.buffer),
-    decompress: buffer => zstd.decompress(buffer),
+    compress: encoder => promisify(zlib.zstdCompress)(encoder.buffer),
+    decompress: buffer => promisify(zlib.zstdDecompress)(buffer),
   })
 }

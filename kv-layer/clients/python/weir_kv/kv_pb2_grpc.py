@@ -5,7 +5,7 @@ import warnings
 
 from weir_kv import kv_pb2 as weir__kv_dot_kv__pb2
 
-GRPC_GENERATED_VERSION = '1.86.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
