@@ -163,9 +163,11 @@ def retention_of_segments(t: Talk, case: tuple[str, str]) -> None:
 @sequence("config_effect.segment_ms", api="ListOffsets", versions="newest")
 def segment_ms(t: Talk) -> None:
     """A segment is closed by the time of its records, so that size can remove it."""
-    topic = t.topic(configs={"segment.ms": "1000", "retention.bytes": "1"})
+    topic = t.topic(configs={"segment.ms": "1000"})
     for minutes in (0, 1, 2):
         _produce(t, topic, batch.build(1, base_timestamp=BASE_TIMESTAMP + 60_000 * minutes))
+    # Set last, because Produce responses contain the log start offset, which retention could advance at any time.
+    _set(t, topic, "retention.bytes", "1")
     _starts_at(t, topic, 2)
 
 
