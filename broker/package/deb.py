@@ -18,7 +18,7 @@ from datetime import datetime, timezone
 from pathlib import Path
 
 import licences
-from image import BUILD, HERE, last_commit
+from image import BUILD, HERE, last_commit, libraries
 
 STATIC = HERE / "debian"
 COMPLETIONS = {
@@ -71,7 +71,9 @@ def needed(program: Path) -> str:
     with tempfile.TemporaryDirectory() as folder:
         # It wants the source package's description, and no more than that it is there.
         put(Path(folder) / "debian/control", b"Source: weir\n\nPackage: weir\nArchitecture: any\n")
-        found = output(["dpkg-shlibdeps", "-O", f"-e{program.resolve()}"], folder)
+        # Search the system's directories before those in ld.so.conf, where a separately installed compiler may have its libraries.
+        search = sorted({f"-l{library.parent}" for library in libraries(program)})
+        found = output(["dpkg-shlibdeps", "-O", *search, f"-e{program.resolve()}"], folder)
     return found.strip().removeprefix("shlibs:Depends=")
 
 

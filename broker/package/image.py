@@ -38,7 +38,7 @@ DEFAULTS = "/usr/share/weir/defaults.properties"
 # Not the bundle in /etc/ssl, which also has the build machine's private CAs.
 PUBLIC_ROOTS = Path("/usr/share/ca-certificates/mozilla")
 TIME_ZONES = Path("/usr/share/zoneinfo")
-# The broker loads it only if Kerberos is configured, so `ldd` does not list it.
+# The broker loads it only if Kerberos is configured, so the loader does not list it.
 GSSAPI = "libgssapi_krb5.so.2"
 # For Kerberos logins. Engines mount it writable even under a read-only root.
 REPLAY_CACHE = "/dev/shm"
@@ -48,6 +48,7 @@ CONFLUENT_SCRIPTS = "/etc/confluent/docker"
 PORTS = ("9092/tcp", "9644/tcp")
 SECOND = 10**9
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
+LOADERS = {"x86_64": "/lib64/ld-linux-x86-64.so.2", "aarch64": "/lib/ld-linux-aarch64.so.1"}
 
 
 class Root:
@@ -98,7 +99,9 @@ class Root:
 
 def libraries(binary: Path) -> list[Path]:
     """What the binary loads, the loader too, where it looks for them."""
-    listed = subprocess.run(["ldd", binary], check=True, stdout=subprocess.PIPE, text=True).stdout
+    # The image has no loader cache or LD_LIBRARY_PATH. Here, they could select the libraries of a separately installed compiler.
+    command = [LOADERS[os.uname().machine], "--inhibit-cache", "--list", str(binary.resolve())]
+    listed = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, env={}).stdout
     return [Path(path) for path in re.findall(r"(/\S+) \(0x", listed)]
 
 
