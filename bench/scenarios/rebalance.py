@@ -184,7 +184,7 @@ def main() -> None:
         with cluster.running([1, 2, 3]):
             cluster.run("topic", "create", TOPIC, f"--partitions={options.partitions}", "--replication-factor=3")
             pipe, other_end = multiprocessing.Pipe()
-            multiprocessing.Process(target=consume, args=(cluster.bootstrap, other_end), daemon=True).start()
+            multiprocessing.get_context("fork").Process(target=consume, args=(cluster.bootstrap, other_end), daemon=True).start()
             load = Load(Producer({"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True, "log_level": 0}), options.partitions)
             load.fill(options.partitions * options.partition_mb * 1_000_000 // RECORD_BYTES)
             load.during(options.rate, time.sleep, options.seconds)

@@ -35,6 +35,8 @@ def unpack(archive: Path, folder: Path) -> dict[str, Any]:
         (manifest,) = json.load(blob("manifest.json"))
         for name in manifest["Layers"]:
             with tarfile.open(fileobj=blob(name)) as layer:
+                # Keep modes and owners. Debian 12's Python has no `filter` argument.
+                layer.extraction_filter = lambda member, _: member
                 layer.extractall(folder, numeric_owner=True)
         config: dict[str, Any] = json.load(blob(manifest["Config"]))["config"]
         return config
