@@ -39,8 +39,9 @@ def _java() -> None:
 
 
 def _go() -> None:
+    """The serializers import Confluent's client, which links its bundled librdkafka."""
     run(["go", "build", "-trimpath", "-o", GO[0], "."], TARGET / "go.log", "building the program for Go's serializers",
-        cwd=SOURCES / "go", env=os.environ | {"CGO_ENABLED": "0"})
+        cwd=SOURCES / "go", env=os.environ | {"CGO_ENABLED": "1"})
 
 
 def _run(pass_: Run, _: Broker) -> None:
