@@ -10,3 +10,5 @@ source.addEventListener('restart', () => {
   console.error('told to drop all rows and begin anew')
   process.exit(1)
 })
+// The library's reconnect timer does not keep the process alive.
+setInterval(() => {}, 60_000)
