@@ -53,11 +53,13 @@ def old_classes(version: str) -> None:
     """The same for an older kafka-clients, whose own jars it gets."""
     pom = paths.SOURCES / "java" / "pom.xml"
     libs = paths.old_libs(version)
+    debian(f"openjdk-{java.OLD_RELEASE}-jre-headless")
     when_changed(f"java-{version}-libs", [pom], lambda: copy_jars(pom, libs, f"-Dkafka.version={version}"))
-    compile_java(f"java-{version}", ["src", paths.OLD_CLIENTS[version]], pom, libs, paths.old_classes(version))
+    compile_java(f"java-{version}", ["src", paths.OLD_CLIENTS[version]], pom, libs, paths.old_classes(version),
+                 "--release", java.OLD_RELEASE)
 
 
-def compile_java(name: str, folders: list[str], pom: Path, libs: Path, target: Path) -> None:
+def compile_java(name: str, folders: list[str], pom: Path, libs: Path, target: Path, *options: str) -> None:
     """The sources in these folders of java/, against those jars."""
     sources = sorted(path for folder in folders for path in (paths.SOURCES / "java" / folder).rglob("*.java"))
 
@@ -66,8 +68,8 @@ def compile_java(name: str, folders: list[str], pom: Path, libs: Path, target: P
         target.mkdir(parents=True)
         # What old versions have is deprecated in newer ones, and the other way round.
         run([java.binary("javac"), *(f"-J{flag}" for flag in java.SHORT_LIVED), "-Xlint:all,-try,-path,-deprecation,-removal",
-             "-Werror", "-proc:none", "-d", str(target), "-cp", f"{libs}/*", *map(str, sources)], paths.TARGET / "javac.log",
-            "compiling the Java suites")
+             "-Werror", "-proc:none", *options, "-d", str(target), "-cp", f"{libs}/*", *map(str, sources)],
+            paths.TARGET / "javac.log", "compiling the Java suites")
 
     when_changed(name, [pom, *sources], compile_all)
 

@@ -7,6 +7,7 @@ from . import paths
 from .process import Failure
 
 SHORT_LIVED = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto"]
+OLD_RELEASE = "17"
 
 
 def binary(name: str) -> str:
@@ -15,6 +16,11 @@ def binary(name: str) -> str:
     if not found:
         raise Failure(f"{name} is not installed; the tests need a JDK 25 or newer and Maven")
     return found
+
+
+def old_runtime() -> str:
+    """Debian's Java for the older clients. Before 3.9.1, their SASL code calls `Subject.getSubject`, which current JDKs reject."""
+    return str(next(Path("/usr/lib/jvm").glob(f"java-{OLD_RELEASE}-openjdk-*/bin/java")))
 
 
 def kafka(main: str, *arguments: str, heap: str = "512m", libs: Path = paths.LIBS) -> list[str]:
@@ -31,4 +37,4 @@ def ours(*arguments: str, heap: str = "512m", version: str = "", libs: Path = pa
                "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"]
     path = (f"{paths.old_classes(version)}:{paths.old_libs(version)}/*" if version else
             f"{paths.CLASSES}:{libs}/*")
-    return [binary("java"), *SHORT_LIVED, f"-Xmx{heap}", *logging, "-cp", path, "weir.compat.Main", *arguments]
+    return [old_runtime() if version else binary("java"), *SHORT_LIVED, f"-Xmx{heap}", *logging, "-cp", path, "weir.compat.Main", *arguments]
