@@ -71,7 +71,7 @@ def compile_java(name: str, folders: list[str], pom: Path, libs: Path, target: P
              "-Werror", "-proc:none", *options, "-d", str(target), "-cp", f"{libs}/*", *map(str, sources)],
             paths.TARGET / "javac.log", "compiling the Java suites")
 
-    when_changed(name, [pom, *sources], compile_all)
+    when_changed(name, [pom, Path(java.__file__), *sources], compile_all)
 
 
 def venv() -> None:
