@@ -71,7 +71,7 @@ def needed(program: Path) -> str:
     with tempfile.TemporaryDirectory() as folder:
         # It wants the source package's description, and no more than that it is there.
         put(Path(folder) / "debian/control", b"Source: weir\n\nPackage: weir\nArchitecture: any\n")
-        # Search the system's directories before those in ld.so.conf, where a separately installed compiler may have its libraries.
+        # Search the system's directories before those in ld.so.conf, which may list a separately installed compiler's libraries.
         search = sorted({f"-l{library.parent}" for library in libraries(program)})
         found = output(["dpkg-shlibdeps", "-O", *search, f"-e{program.resolve()}"], folder)
     return found.strip().removeprefix("shlibs:Depends=")
