@@ -107,12 +107,13 @@ part_portability() {
         disk::real disk::tests host:: peer_port:: differ_only_in_case
 }
 
-# Type-checks for macOS. Nothing is linked, so no C cross-compiler is needed.
+# Type-checks for macOS. Nothing is linked, so `true` replaces the cross-compilers. The cc crate detects it as MSVC, for which
+# mimalloc is compiled as C++.
 part_macos() {
     local mac=aarch64-apple-darwin
     toolchains rustup
     rustup target add "$mac"
-    CC_aarch64_apple_darwin=true AR_aarch64_apple_darwin=true \
+    CC_aarch64_apple_darwin=true CXX_aarch64_apple_darwin=true AR_aarch64_apple_darwin=true \
         cargo check --locked --quiet --target-dir target/macos --target "$mac" -p weir -p weir-broker
 }
 
