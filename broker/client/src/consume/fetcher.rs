@@ -60,6 +60,9 @@ pub struct Consumer {
     decoding: VecDeque<DecodeJob>,
     task: JoinHandle<Result<(), ClientError>>,
     failed: Arc<FailedPartitions>,
+    /// Partitions with a batch that could not be decoded. Their buffered responses follow that batch and are discarded,
+    /// whereas those of a partition whose fetch failed precede the failure and are delivered.
+    undecodable: BTreeSet<TopicPartition>,
     /// See [`FetchOptions::finish_others`].
     finish_others: bool,
     skipped_offsets: u64,
@@ -128,6 +131,7 @@ impl Consumer {
             decoding: VecDeque::with_capacity(MAX_DECODING),
             task,
             failed,
+            undecodable: BTreeSet::new(),
             finish_others,
             skipped_offsets: 0,
         }
@@ -170,8 +174,8 @@ impl Consumer {
                 }
                 let partition = first.partition.clone();
                 self.failed.insert(&partition, problem);
-                // Discard this partition's later responses, which follow the corrupt batch.
                 self.decoding.retain(|it| it.partition != partition);
+                self.undecodable.insert(partition);
                 continue;
             }
             self.decoding.pop_front();
@@ -179,7 +183,7 @@ impl Consumer {
     }
 
     fn start_decoding(&mut self, fetched: FetchedBatches) {
-        if !self.failed.contains(&fetched.partition) {
+        if !self.undecodable.contains(&fetched.partition) {
             self.decoding.push_back(DecodeJob::start(fetched));
         }
     }

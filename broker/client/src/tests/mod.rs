@@ -144,6 +144,48 @@ async fn reports_corruption_after_reading_intact_records() {
     assert_eq!(error.to_string(), "t-1 is out of service (damaged): byte 5");
 }
 
+/// The fetcher finds the corruption while earlier responses are still buffered.
+#[tokio::test]
+async fn slow_reader_gets_exactly_the_records_before_corruption() {
+    let broker_error: fn(&RequestKind) -> ResponseKind = |request| corrupt_at_three(request, Err(STORAGE_ERROR));
+    let wrong_offset = |request: &_| corrupt_at_three(request, Ok(batch(0, "v")));
+    let wrong_checksum = |request: &_| {
+        let mut bytes = batch(3, "v").to_vec();
+        *bytes.last_mut().unwrap() ^= 1;
+        corrupt_at_three(request, Ok(bytes.into()))
+    };
+    for handler in [broker_error, wrong_offset, wrong_checksum] {
+        let fault = PartitionFault {
+            kind: FaultKind::Damaged,
+            reason: "byte 5".to_owned(),
+        };
+        let broker = FakeBroker::start_with_fault(TOPIC, 1, Some((0, fault)), handler).await;
+        let options = FetchOptions {
+            finish_others: true,
+            ..FetchOptions::default()
+        };
+        let mut consumer = Consumer::start(cluster(&broker).await, start_positions(1, Some(20)), options);
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        let mut offsets = Vec::new();
+        let error = loop {
+            match consumer.next().await {
+                Ok(Some(chunk)) => offsets.extend(chunk.decoded.records.iter().map(|it| it.0.offset)),
+                Ok(None) => panic!("the corruption was not reported"),
+                Err(error) => break error,
+            }
+        };
+        assert_eq!(offsets, [0, 1, 2], "{error}");
+    }
+}
+
+/// Responds with one valid batch per fetch, but with `corrupt` at offset 3.
+fn corrupt_at_three(request: &RequestKind, corrupt: Result<Bytes, i16>) -> ResponseKind {
+    fetch_response(request, |_, offset| match offset {
+        3 => corrupt.clone(),
+        _ => Ok(batch(offset, "v")),
+    })
+}
+
 /// The lookup is not retried, because a failed partition needs a restart.
 #[tokio::test]
 async fn coordinator_lookup_reports_failed_offsets_partition() {
