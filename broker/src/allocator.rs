@@ -9,11 +9,13 @@ use std::cell::Cell;
 use std::ffi::c_long;
 use std::time::{Duration, Instant};
 
-use libmimalloc_sys::{mi_collect, mi_option_purge_delay, mi_option_set_default};
+use libmimalloc_sys::{mi_collect, mi_option_arena_purge_min_size, mi_option_purge_delay, mi_option_set_default};
 use mimalloc::MiMalloc;
 
 /// The time until freed memory returns to the OS. With the default of one second, freed batches and responses add up across threads.
 const PURGE_DELAY_MS: c_long = 20;
+/// The smallest free range that returns to the OS. The default of 2 MiB keeps huge pages whole, but the broker disables those.
+const MIN_PURGE_KIB: c_long = 64;
 /// Smaller allocations are too frequent to read the clock.
 const MIN_TIMED_BYTES: usize = 4 << 10;
 
@@ -31,8 +33,11 @@ pub(crate) struct Allocator {
 impl Allocator {
     /// Call before a second thread starts.
     pub(crate) fn configure() {
-        // SAFETY: this only sets an integer option.
-        unsafe { mi_option_set_default(mi_option_purge_delay, PURGE_DELAY_MS) };
+        // SAFETY: these calls only set integer options.
+        unsafe {
+            mi_option_set_default(mi_option_purge_delay, PURGE_DELAY_MS);
+            mi_option_set_default(mi_option_arena_purge_min_size, MIN_PURGE_KIB);
+        }
     }
 
     #[inline]

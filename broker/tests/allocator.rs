@@ -1,4 +1,4 @@
-//! The binary's allocator. The test measures the whole process, so it has one to itself.
+//! The binary's allocator. The tests measure the whole process, so they have their own, and run one at a time.
 
 #![cfg(target_os = "linux")]
 
@@ -6,6 +6,7 @@
 mod allocator;
 
 use std::hint::black_box;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use allocator::Allocator;
@@ -24,10 +25,23 @@ fn anonymous_mib() -> usize {
     kib.expect("the file has this field") >> 10
 }
 
+/// Configures the process like a broker's. The other tests wait until the result is dropped.
+fn set_up() -> MutexGuard<'static, ()> {
+    static RUNNING: Mutex<()> = Mutex::new(());
+    let guard = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
+    Allocator::configure();
+    rustix::thread::disable_transparent_huge_pages(true).expect("Linux has this option");
+    guard
+}
+
+fn collect() {
+    std::thread::sleep(INTERVAL);
+    black_box(vec![1_u8; 8 << 10]);
+}
+
 #[test]
 fn thread_returns_the_memory_of_block_sizes_that_it_no_longer_uses() {
-    Allocator::configure();
-    rustix::thread::disable_transparent_huge_pages(true).unwrap();
+    let _running = set_up();
     let before = anonymous_mib();
     // About 3 MiB of each size, which leaves its page partly empty.
     let sizes = [96, 112, 128, 160, 192, 224, 256, 320, 384, 448].map(|kib: usize| kib << 10);
@@ -35,8 +49,20 @@ fn thread_returns_the_memory_of_block_sizes_that_it_no_longer_uses() {
     assert!(anonymous_mib() >= before + 20);
     std::thread::spawn(move || drop(black_box(blocks))).join().unwrap();
 
-    std::thread::sleep(INTERVAL);
-    black_box(vec![1_u8; 8 << 10]);
+    collect();
     let after = anonymous_mib();
     assert!(after <= before + 10, "{before} MiB grew to {after} MiB");
+}
+
+#[test]
+fn freed_blocks_between_live_ones_return_to_the_os() {
+    let _running = set_up();
+    let mut blocks = vec![vec![1_u8; 1 << 20]; 64];
+    let before = anonymous_mib();
+    blocks.iter_mut().step_by(2).for_each(|block| *block = Vec::new());
+    collect();
+    let after = anonymous_mib();
+    drop(black_box(blocks));
+    collect();
+    assert!(after + 24 <= before, "freeing 32 of {before} MiB left {after} MiB");
 }
