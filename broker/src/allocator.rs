@@ -9,10 +9,13 @@ use std::cell::Cell;
 use std::ffi::c_long;
 use std::time::{Duration, Instant};
 
-use libmimalloc_sys::{mi_collect, mi_option_arena_purge_min_size, mi_option_purge_delay, mi_option_set_default};
+use libmimalloc_sys::{
+    mi_collect, mi_option_arena_purge_min_size, mi_option_arena_purge_mult, mi_option_purge_delay,
+    mi_option_set_default,
+};
 use mimalloc::MiMalloc;
 
-/// The time until freed memory returns to the OS. With the default of one second, freed batches and responses add up across threads.
+/// The time until freed memory returns to the OS. With the default of several seconds, freed batches and responses add up.
 const PURGE_DELAY_MS: c_long = 20;
 /// The smallest free range that returns to the OS. The default of 2 MiB keeps huge pages whole, but the broker disables those.
 const MIN_PURGE_KIB: c_long = 64;
@@ -36,6 +39,8 @@ impl Allocator {
         // SAFETY: these calls only set integer options.
         unsafe {
             mi_option_set_default(mi_option_purge_delay, PURGE_DELAY_MS);
+            // The delay is multiplied by this, which is 4 by default.
+            mi_option_set_default(mi_option_arena_purge_mult, 1);
             mi_option_set_default(mi_option_arena_purge_min_size, MIN_PURGE_KIB);
         }
     }
