@@ -7,16 +7,16 @@
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 use std::ffi::c_long;
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use libmimalloc_sys::{
-    mi_collect, mi_option_arena_purge_min_size, mi_option_arena_purge_mult, mi_option_purge_delay,
-    mi_option_set_default,
-};
+use libmimalloc_sys::{mi_arenas_purge, mi_collect, mi_option_arena_purge_min_size, mi_option_set_default};
 use mimalloc::MiMalloc;
 
-/// The time until freed memory returns to the OS. With the default of several seconds, freed batches and responses add up.
-const PURGE_DELAY_MS: c_long = 20;
+/// How often free pages return to the OS. mimalloc checks its own purge delay only every 10,000 slow allocations, so a few
+/// large requests could leave 100 MB of freed buffers resident.
+const PURGE_INTERVAL_MS: u64 = 20;
 /// The smallest free range that returns to the OS. The default of 2 MiB keeps huge pages whole, but the broker disables those.
 const MIN_PURGE_KIB: c_long = 64;
 /// Smaller allocations are too frequent to read the clock.
@@ -36,25 +36,26 @@ pub(crate) struct Allocator {
 impl Allocator {
     /// Call before a second thread starts.
     pub(crate) fn configure() {
-        // SAFETY: these calls only set integer options.
-        unsafe {
-            mi_option_set_default(mi_option_purge_delay, PURGE_DELAY_MS);
-            // The delay is multiplied by this, which is 4 by default.
-            mi_option_set_default(mi_option_arena_purge_mult, 1);
-            mi_option_set_default(mi_option_arena_purge_min_size, MIN_PURGE_KIB);
-        }
+        // SAFETY: this only sets an integer option.
+        unsafe { mi_option_set_default(mi_option_arena_purge_min_size, MIN_PURGE_KIB) };
     }
 
     #[inline]
     fn before_allocating(&self, size: usize) {
         if size >= MIN_TIMED_BYTES {
-            self.collect_if_due();
+            self.release_unused();
         }
     }
 
     #[inline(never)]
-    fn collect_if_due(&self) {
-        let (now, due) = (Instant::now(), NEXT_COLLECTION.get());
+    fn release_unused(&self) {
+        let now = Instant::now();
+        self.collect_if_due(now);
+        purge_if_due(now);
+    }
+
+    fn collect_if_due(&self, now: Instant) {
+        let due = NEXT_COLLECTION.get();
         if due.is_some_and(|due| now < due) {
             return;
         }
@@ -63,6 +64,17 @@ impl Allocator {
             // SAFETY: the call has no preconditions, and this thread is not inside mimalloc.
             unsafe { mi_collect(true) };
         }
+    }
+}
+
+/// Free pages belong to no thread, so only the first caller in each interval purges them.
+fn purge_if_due(now: Instant) {
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    static LAST_INTERVAL: AtomicU64 = AtomicU64::new(0);
+    let interval = now.saturating_duration_since(*START).as_millis() as u64 / PURGE_INTERVAL_MS;
+    if LAST_INTERVAL.load(Relaxed) < interval && LAST_INTERVAL.fetch_max(interval, Relaxed) < interval {
+        // SAFETY: the call has no preconditions, and this thread is not inside mimalloc.
+        unsafe { mi_arenas_purge() };
     }
 }
 

@@ -34,7 +34,7 @@ fn set_up() -> MutexGuard<'static, ()> {
     guard
 }
 
-fn collect() {
+fn allocate_later() {
     std::thread::sleep(INTERVAL);
     black_box(vec![1_u8; 8 << 10]);
 }
@@ -49,20 +49,21 @@ fn thread_returns_the_memory_of_block_sizes_that_it_no_longer_uses() {
     assert!(anonymous_mib() >= before + 20);
     std::thread::spawn(move || drop(black_box(blocks))).join().unwrap();
 
-    collect();
+    allocate_later();
     let after = anonymous_mib();
     assert!(after <= before + 10, "{before} MiB grew to {after} MiB");
 }
 
 #[test]
-fn freed_blocks_between_live_ones_return_to_the_os() {
+fn freed_blocks_between_live_ones_return_to_the_os_without_a_collection() {
     let _running = set_up();
     let mut blocks = vec![vec![1_u8; 1 << 20]; 64];
     let before = anonymous_mib();
     blocks.iter_mut().step_by(2).for_each(|block| *block = Vec::new());
-    collect();
+    // A thread's first allocation does not collect its heap.
+    std::thread::spawn(allocate_later).join().unwrap();
     let after = anonymous_mib();
     drop(black_box(blocks));
-    collect();
+    allocate_later();
     assert!(after + 24 <= before, "freeing 32 of {before} MiB left {after} MiB");
 }
