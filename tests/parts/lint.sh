@@ -6,6 +6,7 @@ part_lint() {
     check cargo fmt --manifest-path compat-tests/rust/Cargo.toml --check
     check cargo fmt --manifest-path compat-tests/redis/clients/rust/Cargo.toml --check
     check "$tools/bin/cargo-deny" --workspace --log-level error check bans licenses sources
+    check lint_lock_files
     # The published crates.
     check cargo package --quiet --locked --allow-dirty --no-verify -p weir-storage -p weir-consensus -p weir-balance \
         -p weir-metadata -p weir-remote -p weir-node -p weir-security -p weir-client -p weir-model -p weir-text -p weir-tables \
@@ -28,6 +29,11 @@ part_lint() {
     check lint_go
     check python3 -B -m unittest discover -q -s tests/parts
     check python3 -B -m unittest discover -q -s tests/structure
+}
+
+# No test builds the workspaces in bench/, whose lock files also list the dependencies of Weir's crates.
+lint_lock_files() {
+    git ls-files -z 'bench/*/Cargo.toml' | xargs -0 -n1 cargo update --quiet --workspace --locked --manifest-path
 }
 
 lint_shell() { git grep -lzE '^#!.*sh$' | xargs -0 "$tools/bin/shellcheck" --external-sources --check-sourced; }
