@@ -33,7 +33,8 @@ new() {
     echo "$said" >&2
     exit 1
 }
-new -subj /CN=weir-authority -keyout ca.key -out ca.pem
+# Strict clients, such as Python 3.13 and newer, reject a CA without keyUsage.
+new -subj /CN=weir-authority -addext keyUsage=critical,keyCertSign,cRLSign -keyout ca.key -out ca.pem
 new -subj /CN=weir -CA ca.pem -CAkey ca.key -keyout broker.key -out broker.crt \
     -addext basicConstraints=CA:FALSE -addext "subjectAltName=${names%,}"
 cat broker.key broker.crt >broker.pem
