@@ -113,6 +113,10 @@ class Image(Installed):
 
         self.tier_back_up_and_restore(broker, self.folder / "data", ("--command-config", "/run/secrets/weir/ana.properties"))
 
+    def test_generated_certificates_pass_strict_verification(self) -> None:
+        """Python 3.13 and newer verify in this way by default."""
+        run("openssl", "verify", "-x509_strict", "-purpose", "sslserver", "-CAfile", PUBLIC / "ca.pem", PUBLIC / "broker.pem")
+
     def test_has_all_public_roots_and_the_licences(self) -> None:
         _, root, _ = built()
         trusted = ssl.create_default_context(cafile=root / "etc/ssl/certs/ca-certificates.crt").get_ca_certs(binary_form=True)
