@@ -11,7 +11,7 @@ use super::ServeError;
 /// The accept backlog if `socket.listen.backlog.size` is not set. With Kafka's 50 it would overflow after a restart,
 /// and most clients would wait a second to retry.
 const DEFAULT_BACKLOG: u32 = 1024;
-/// Maximum retries when binding port 0: the port that the OS assigns to the first address may be in use on another.
+/// Maximum retries when binding port 0: the port that the OS assigns to one address may be in use on another.
 const FREE_PORT_TRIES: usize = 32;
 
 /// The bound sockets of one listener.
@@ -112,11 +112,19 @@ pub(super) async fn bind(
         flag: setting,
         source,
     };
-    let addresses = resolve(address).await.map_err(failed)?;
+    let mut addresses = resolve(address).await.map_err(failed)?;
     let mut tries = FREE_PORT_TRIES;
     loop {
         match options.listen_on(&addresses) {
-            Err(error) if address.port == 0 && error.kind() == io::ErrorKind::AddrInUse && tries > 0 => tries -= 1,
+            Err(error) if address.port == 0 && error.kind() == io::ErrorKind::AddrInUse && tries > 0 => {
+                tries -= 1;
+                // The addresses take turns to choose the port, because nearly all ports of one may be in use.
+                let mut chooser = addresses[tries % addresses.len()];
+                chooser.set_port(0);
+                let free = options.listen(chooser).and_then(|it| it.local_addr());
+                let port = free.map_or(0, |it| it.port());
+                addresses.iter_mut().for_each(|it| it.set_port(port));
+            }
             listening => return listening.map_err(failed),
         }
     }
