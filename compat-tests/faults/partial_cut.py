@@ -34,6 +34,8 @@ FIRST_LEASE_SECONDS = 2
 EXPIRY_MS = 2000
 # Longer than the recovery of a link.
 BLOCK_SECONDS = 10
+REQUEUE_SECONDS = 4
+QUEUE = "--partitions 1 --config cleanup.policy=compact --config kv.enable=true --config kv.value=bytes"
 KEYS = [f"key-{number}" for number in range(24)]
 SETTINGS = {"log.retention.check.interval.ms": "200", "auto.create.topics.enable": "true", "default.replication.factor": "3"}
 NO_RELAY = {"weir.peer.relay.enable": "false"}
@@ -259,7 +261,7 @@ def the_former_relay_is_not_needed(cluster: Cluster) -> None:
 
     def create_queue(leader: Node) -> str:
         for queue in (f"queue-{it}" for it in range(100)):
-            weir(leader, f"topic create {queue} --partitions 1 --config cleanup.policy=compact --config kv.enable=true --config kv.value=bytes")
+            weir(leader, f"topic create {queue} {QUEUE}")
             if json.loads(weir(leader, f"topic describe {queue} --output json"))[0]["partitions"][0]["leader"] == leader.number:
                 return queue
         raise Failure(f"node {leader.number} leads no queue")
@@ -276,6 +278,46 @@ def the_former_relay_is_not_needed(cluster: Cluster) -> None:
             wait(f"{key} is written", lambda key=key, node=node: request(node, "PUT", f"/kv/users/{key}", {"email": key})[0] == 200)
         use_redis(client)
         expect("a blocked command", waiter.recv(4096), b"*-1\r\n")
+
+
+def blocked_clients_lose_no_element(cluster: Cluster) -> None:
+    """The leader never sees the other node close its connections over the cut link."""
+    def call(client: socket.socket, command: str, last_reply: bytes) -> None:
+        client.sendall(f"{command}\r\n".encode())
+        received = b""
+        while not received.endswith(last_reply) and (piece := client.recv(4096)):
+            received += piece
+        expect(command, received[-len(last_reply):], last_reply)
+
+    def connection_count(client: socket.socket) -> int:
+        client.sendall(b"INFO clients\r\n")
+        return int(client.recv(4096).split(b"connected_clients:")[1].split()[0])
+
+    weir(cluster.nodes[1], f"topic create queue {QUEUE}")
+    cluster.await_whole()
+    leader = cluster.nodes[json.loads(weir(cluster.nodes[1], "topic describe queue --output json"))[0]["partitions"][0]["leader"]]
+    other = cluster.nodes[leader.number % len(NUMBERS) + 1]
+    with redis(leader, "PING", "queue") as writer:
+        # The other node may notice a stall first. It then cancels the wait over a new connection.
+        with redis(leader, "WEIR.FOR queue 2", "queue") as old, redis(leader, "WEIR.FOR queue 2", "queue") as new:
+            call(old, f"WEIR.WAITER {other.number} 7\r\nWEIR.BLOCK 600000 BLPOP cancelled 0", b"+WAITING\r\n")
+            call(new, f"WEIR.WAITER {other.number} 7", b"+OK\r\n")
+            call(writer, "RPUSH cancelled a\r\nLLEN cancelled", b":1\r\n:1\r\n")
+            expect("the cancelled wait", read_to_end(old)[:10], b"-ELSEWHERE")
+
+        with redis(other, "PING", "queue") as staying, redis(other, "PING", "queue") as leaving:
+            for client, key in ((staying, "awaited"), (leaving, "left")):
+                call(client, f"PING\r\nBLPOP {key} 0", b"+PONG\r\n")
+            wait("both clients wait at the leader", lambda: connection_count(writer) == 3)
+            cluster.separate(leader, other)
+            leaving.close()
+            wait("the link is relayed", lambda: status(leader)["relayed"] and status(other)["relayed"])
+            wait("the leader has closed the stalled connections", lambda: connection_count(writer) <= 2)
+            # A write before the client has queued again would disconnect it.
+            time.sleep(REQUEUE_SECONDS)
+            call(writer, "RPUSH left a\r\nLLEN left", b":1\r\n:1\r\n")
+            call(writer, "RPUSH awaited a b", b":2\r\n")
+            expect("the element", staying.recv(4096), b"*2\r\n$7\r\nawaited\r\n$1\r\na\r\n")
 
 
 def settings_are_in_force(cluster: Cluster) -> None:
@@ -381,6 +423,8 @@ def main() -> int:
         with running(directory / "relay", network, {}) as cluster:
             the_third_node_relays(cluster)
             the_former_relay_is_not_needed(cluster)
+        with running(directory / "blocked", network, {}) as cluster:
+            blocked_clients_lose_no_element(cluster)
         with running(directory / "open", network, NO_RELAY) as cluster:
             settings_are_in_force(cluster)
             a_watch_on_an_isolated_node_ends(cluster)

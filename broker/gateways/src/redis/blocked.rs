@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::OptionFuture;
 use redis_commands::blocking::{awaited_keys, is_nothing, streams};
 use redis_commands::waiters::Waiter;
 use tables::Route;
@@ -13,6 +14,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::blocked_remote::{RemoteWait, WAITING};
 use super::commands::Command;
+use super::forwarded_waits::ForwardedWait;
 use super::parse::Commands;
 use super::parse::reply::parse_error;
 use super::reply::Replies;
@@ -31,6 +33,8 @@ pub(super) struct BlockedCommand {
     pub(super) location: WaitLocation,
     /// Set while no leader executes the command. The timeout does not apply then, because the keys may have elements.
     retry: Option<Retry>,
+    /// Set for a client of another node. It is the last field, so that it is dropped after the queue entry.
+    forwarded: Option<ForwardedWait>,
 }
 
 /// Where a blocked client waits.
@@ -46,9 +50,10 @@ impl BlockedCommand {
         let now = Instant::now();
         match &mut self.location {
             WaitLocation::Unqueued => sleep_until(self.deadline.min(now + POLL_INTERVAL)).await,
-            WaitLocation::Local(waiter) => {
-                _ = timeout_at(self.deadline.min(now + CHECK_INTERVAL), waiter.woken()).await
-            }
+            WaitLocation::Local(waiter) => tokio::select! {
+                _ = timeout_at(self.deadline.min(now + CHECK_INTERVAL), waiter.woken()) => {}
+                Some(()) = OptionFuture::from(self.forwarded.as_mut().map(ForwardedWait::cancelled)) => {}
+            },
             // The leader enforces the timeout.
             WaitLocation::Remote(remote) => _ = timeout_at(now + CHECK_INTERVAL, remote.receive()).await,
         }
@@ -76,11 +81,17 @@ impl Runner {
             deadline: Instant::now() + timeout,
             location: WaitLocation::Unqueued,
             retry: None,
+            forwarded: (self.remote_client.take().zip(self.session.client.details.connected_at))
+                .map(|(client, connected_at)| ForwardedWait::register(self.inner.clone(), client, connected_at)),
         });
+        if blocked.forwarded.as_ref().is_some_and(ForwardedWait::is_abandoned) {
+            self.waiting = Some(blocked);
+            return self.stop_waiting(out).await;
+        }
         let has_replied = match std::mem::replace(&mut blocked.location, WaitLocation::Unqueued) {
             WaitLocation::Unqueued => self.attempt_or_queue(command, &mut blocked, out).await,
             WaitLocation::Local(waiter) => self.wait_locally(command, &mut blocked, waiter, out).await,
-            WaitLocation::Remote(remote) => self.wait_at_node(command, &mut blocked, remote, out).await,
+            WaitLocation::Remote(remote) => self.wait_at_node(&mut blocked, remote, out).await,
         };
         if has_replied {
             return true;
@@ -99,13 +110,21 @@ impl Runner {
         false
     }
 
-    /// Cancels a blocked command. If it had already been served, writes its reply and returns true.
+    /// Cancels a blocked command. Returns true if it has a reply, such as an element that was already popped for it. Without
+    /// an element, a forwarding node gets `ELSEWHERE`, which tells it that the command was not executed.
     pub(super) async fn stop_waiting(&mut self, out: &mut Replies) -> bool {
-        match self.waiting.take().map(|blocked| blocked.location) {
-            Some(WaitLocation::Local(waiter)) => waiter.leave().await.map(|reply| out.append(reply.bytes())).is_some(),
-            Some(WaitLocation::Remote(remote)) => remote.into_reply().map(|reply| out.append(&reply)).is_some(),
-            Some(WaitLocation::Unqueued) | None => false,
+        let Some(blocked) = self.waiting.take() else {
+            return false;
+        };
+        let has_replied = match blocked.location {
+            WaitLocation::Local(waiter) => waiter.leave().await.map(|reply| out.append(reply.bytes())).is_some(),
+            WaitLocation::Remote(remote) => self.leave_node(remote, out).await,
+            WaitLocation::Unqueued => false,
+        };
+        if !has_replied && self.session.is_forwarded {
+            self.reject_misrouted(out);
         }
+        has_replied || self.session.is_forwarded
     }
 
     async fn attempt_or_queue(
@@ -162,7 +181,7 @@ impl Runner {
     }
 
     /// The leader of the selected table, where blocked clients queue. In a cluster, `None` if the table does not exist.
-    fn leader(&self) -> Option<Route> {
+    pub(super) fn leader(&self) -> Option<Route> {
         let table = self.session.topic.name();
         let is_placed = self.forwarder.is_none() || self.inner.authorizer.topic_exists(table);
         is_placed.then(|| self.inner.tables.led_at_first(table))

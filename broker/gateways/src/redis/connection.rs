@@ -164,11 +164,8 @@ impl Connection {
                 if self.runner.waiting.is_some() {
                     let waited = self.wait_while_blocked(control).await;
                     if matches!(waited, Err(CloseReason::Stopped | CloseReason::Idle)) {
-                        // Delivers an element that was already popped for the client. If there is none, a forwarding
-                        // node gets `ELSEWHERE`, which tells it that the command was not executed.
-                        if !self.runner.stop_waiting(&mut self.out).await && self.runner.session.is_forwarded {
-                            self.runner.reject_misrouted(&mut self.out);
-                        }
+                        self.runner.session.is_closing = true;
+                        self.runner.stop_waiting(&mut self.out).await;
                         self.send_replies().await?;
                     }
                     waited?;

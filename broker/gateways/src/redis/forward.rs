@@ -1,6 +1,6 @@
 //! Forwards commands to other nodes of the cluster, over the Redis protocol.
 //!
-//! Seven commands are internal. `WEIR.PART` runs a command on some partitions, and `WEIR.BLOCK` queues a blocked client.
+//! Eight commands are internal. `WEIR.PART` runs a command on some partitions. `WEIR.BLOCK` queues the client that `WEIR.WAITER` has named.
 //! `WEIR.PUBLISH` delivers a message, and `WEIR.LIST` lists connections. `WEIR.FOR` sets the database and protocol version of the
 //! commands that follow. `WEIR.OFFSET` returns the state of a key that a client is about to watch, and `WEIR.AT` passes on the watched
 //! state. A node that cannot serve a command replies with [`WRONG_NODE_ERROR`] without executing it and closes the connection, so no later
@@ -34,6 +34,9 @@ pub(super) const WATCH_STATE_COMMAND: &[u8] = b"WEIR.AT";
 pub(super) const PARTITION_QUERY_COMMAND: &[u8] = b"WEIR.PART";
 /// Runs a blocking command with a timeout in milliseconds, and waits if necessary. Needs level 2 of `weir.version`.
 pub(super) const BLOCK_COMMAND: &[u8] = b"WEIR.BLOCK";
+/// Names the client of the next `WEIR.BLOCK` by its node and id, and cancels its earlier one on any connection. Earlier releases reject
+/// it as an unknown command.
+pub(super) const WAITER_COMMAND: &[u8] = b"WEIR.WAITER";
 /// Delivers a message to the receiving node's subscribers.
 pub(super) const PUBLISH_COMMAND: &[u8] = b"WEIR.PUBLISH";
 /// Requests the receiving node's part of a [listing](super::listing). Earlier releases reject it as an unknown command.

@@ -12,6 +12,7 @@ mod connection;
 mod cross_partition;
 mod flush;
 mod forward;
+mod forwarded_waits;
 mod gather;
 mod keyspace;
 mod listing;
@@ -70,6 +71,7 @@ struct GatewayState {
     subscriptions: Arc<Subscriptions>,
     clients: Clients,
     waiters: Arc<Waiters>,
+    forwarded_waits: forwarded_waits::ForwardedWaits,
     priorities: priority::PriorityLocks,
     scripts: Scripts,
     script_pool: script_pool::ScriptPool,
@@ -100,6 +102,7 @@ impl Redis {
             subscriptions: Arc::default(),
             clients: Clients::default(),
             waiters: Arc::default(),
+            forwarded_waits: forwarded_waits::ForwardedWaits::default(),
             priorities: priority::PriorityLocks::default(),
             scripts: Scripts::default(),
             script_pool: script_pool::ScriptPool::default(),

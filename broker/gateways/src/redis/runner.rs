@@ -23,6 +23,7 @@ use super::blocked::BlockedCommand;
 use super::commands::{Command, Handler, ServerHandler, SessionCommand};
 use super::failure::{not_executed, unknown_outcome};
 use super::forward::Forwarder;
+use super::forwarded_waits::RemoteClient;
 use super::parse::Commands;
 use super::pubsub::PendingMessages;
 use super::reply::Replies;
@@ -61,6 +62,8 @@ pub(super) struct Runner {
     pub(super) contended_scripts: u32,
     /// The blocking command that the connection is waiting on.
     pub(super) waiting: Option<BlockedCommand>,
+    /// On a forwarded connection, the client of the next blocking command.
+    pub(super) remote_client: Option<RemoteClient>,
     /// Pub/Sub messages to deliver after their batches commit.
     pub(super) published: PendingMessages,
     /// The table last registered with the sweeper.
@@ -125,6 +128,7 @@ impl Runner {
             unbatched: 0,
             contended_scripts: 0,
             waiting: None,
+            remote_client: None,
             published: PendingMessages::default(),
             swept_table: String::new(),
             timer: Timer::new(COMMAND_TIMEOUT),
@@ -176,6 +180,17 @@ impl Runner {
                 && self.session.is_forwarded
             {
                 Box::pin(self.serve_partition_query(set, args, out)).await;
+                return 1;
+            }
+            if let [name, node, id] = args
+                && name == forward::WAITER_COMMAND
+                && self.session.is_forwarded
+                && let (Some(Ok(node)), Some(id)) = (number::whole(node).map(i32::try_from), number::whole(id))
+            {
+                let client = RemoteClient { node, id };
+                Box::pin(self.inner.forwarded_waits.cancel(client)).await;
+                self.remote_client = Some(client);
+                out.ok();
                 return 1;
             }
             if let [name, ms, args @ ..] = args
