@@ -53,7 +53,3 @@ lint_go() {
     CGO_ENABLED=0 go vet -trimpath '-gcflags=all=-l -dwarf=false' ../faults/clients/*.go
     CGO_ENABLED=0 go vet -trimpath '-gcflags=all=-l -dwarf=false' ../../bench/go/*.go
 }
-
-part_api() {
-    python3 -B tests/released/check_rust_api.py "$build_messages"
-}

@@ -1,6 +1,6 @@
 # Builds and runs the Rust tests. Every part uses the same packages, features and profile, so nothing is compiled twice.
 
-# Cargo's report of the build: warnings for `lint`, artifacts for `api`.
+# Cargo's report of the build, whose warnings `lint` checks.
 build_messages=$root/target/test-build/messages.json
 # A copy, because a build with other features replaces target/debug/weir.
 test_binary=$root/target/test-build/weir

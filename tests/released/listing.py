@@ -5,6 +5,8 @@ from collections.abc import Iterable
 from pathlib import Path
 
 RELEASES = Path(__file__).resolve().parent / "releases"
+# The last release, whose interfaces are kept.
+BASELINE = RELEASES / "b3bf4d71"
 MAX_REPORTED = 100
 
 

@@ -13,6 +13,8 @@ from listing import RELEASES
 
 # Its data has no views, tiered topics, tie-breakers or Redis stream groups.
 FIRST_RELEASE = "7690576f"
+# Its data also has a table with column types, and a view that retracts.
+TYPED_RELEASE = "b3bf4d71"
 ENCRYPTED = ("--set=log.dirs=sealed/a,sealed/b", f"--set=weir.encryption.key.file={KEY_FILE}", *AUTHORIZER)
 NO_RETENTION = ("--set=log.retention.ms=-1", "--set=offsets.retention.minutes=2147483647")
 REDIS_READS = ["GET s", "HGETALL h", "LRANGE l 0 -1", "SMEMBERS t", "ZRANGE z 0 -1 WITHSCORES", "XRANGE x - +"]
@@ -57,9 +59,15 @@ def contents(broker, release, shape):
     yield compact([offset["committed"] for offset in broker.json("group describe readers")[0]["offsets"]])
     if release != FIRST_RELEASE:
         yield " ".join(broker.redis(["XPENDING x g", "PFCOUNT hll", "GETBIT bits 77"]).split())
-        for view in ("latest", "totals"):
+        for view in ("latest", "totals", "current") if release == TYPED_RELEASE else ("latest", "totals"):
             broker.weir(f"view wait {view}")
             yield checksum(get(broker.address, f"/kv/{view}?fresh").json()["rows"])
+        if release == TYPED_RELEASE:
+            columns = get(broker.address, "/columns/priced").json()
+            yield compact([columns["declaration"], columns["strict"]])
+            yield str(request(broker.address, "PUT", "/kv/priced/0", {"id": 0, "total": "much"}).status)
+            late = get(broker.address, "/kv/priced?where=" + quote("placed >= '2026-03-01T20:00:00Z'")).json()["rows"]
+            yield broker.sandbox.run("cksum", stdin=compact(sorted(row["key"] for row in late)) + "\n").stdout.strip()
         # These records are only in the remote store.
         for topic in ("cold-delete", "cold-compact") if shape in ("sealed", "cluster") else ():
             yield broker.sandbox.run("cksum", stdin=consume(broker, topic, "%o %k %s\n")).stdout.strip()

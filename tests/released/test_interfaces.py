@@ -15,11 +15,9 @@ class Interfaces(unittest.TestCase):
             cls.observed = {name: pool.submit(observe, name) for name in OBSERVERS}
 
     def check(self, name):
-        current = self.observed[name].result()
-        for release in sorted(listing.RELEASES.iterdir()):
-            with self.subTest(release=release.name):
-                if problems := listing.compare(listing.read(release / f"{name}.txt"), current):
-                    self.fail(f"{name}.txt\n{problems}")
+        recorded = listing.read(listing.BASELINE / f"{name}.txt")
+        if problems := listing.compare(recorded, self.observed[name].result()):
+            self.fail(f"{name}.txt\n{problems}")
 
     def test_commands(self):
         self.check("commands")

@@ -1,21 +1,21 @@
-"""Logger names, the targets of log statements, and that a logger's level controls the messages below it."""
+"""The loggers that the manual names, and that a logger's level controls the messages below it."""
 
 import json
 from collections.abc import Iterator
 
 from brokers import Broker
-from harness import Sandbox, binary
+from harness import Sandbox
 
-from . import log_targets, workload
+from . import workload
 
 # Loggers that write during `_activity`, before the response that ends it.
-ACTIVE = ["broker::api", "broker::group", "broker::server"]
+ACTIVE = ["broker"]
 
 
 def observe(sandbox: Sandbox) -> Iterator[str]:
-    yield from (f"target {target}" for target in log_targets.read(binary()))
     broker = Broker(sandbox, "--log-format=json", *workload.SMALL).ready()
-    yield from (f"logger {it['name']}: default {it['value']}" for it in broker.json("config list --all --loggers 1"))
+    loggers = broker.json("config list --all --loggers 1")
+    yield from (f"logger root: default {it['value']}" for it in loggers if it["name"] == "root")
     yield from (f"log line: field {field}" for field in _messages(broker)[0])
     for number, logger in enumerate(ACTIVE):
         for level, others in (("TRACE", "FATAL"), ("FATAL", "DEBUG")):
@@ -26,7 +26,7 @@ def observe(sandbox: Sandbox) -> Iterator[str]:
             yield f"logger {logger} at {level}, root at {others}: {'logs' if logged else 'silent'}"
         broker.weir(f"config set --loggers 1 --unset {logger}")
     broker.stop()
-    for logger in ("broker", "broker::node", "broker::serve"):
+    for logger in ("broker", "broker::node"):
         started = Broker(sandbox, f"--data-dir={logger}", "--log-format=json", f"--log=off,{logger}=trace").ready()
         started.stop()
         if {it["target"].startswith(logger) for it in _messages(started)} == {True}:

@@ -1,1 +1,0 @@
-"""Lists the public Rust API of a workspace from rustdoc's JSON output."""
