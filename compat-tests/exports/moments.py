@@ -76,15 +76,15 @@ def restore() -> str:
 
 
 def lost_deletions() -> str:
-    """A deletion that has left the log brings its row back, and that is said."""
+    """A row stays deleted after its tombstone has left the log."""
     make("brief", "delete.retention.ms=1", *CLEANED)
     produce("brief", {"a": {}})
     call("kv", "snapshot", "brief", "kept/brief")
     produce("brief", {"a": None})
     _clean("brief", 2)
-    has(said("kv", "restore", "kept/brief", "brief-again"), "no longer has all records", "MAY REAPPEAR")
-    same(set(rows("brief-again")), {"a", "tick"})
-    return "it is said"
+    has(said("kv", "restore", "kept/brief", "brief-again"), "all rows are read from the log")
+    same(set(rows("brief-again")), {"tick"})
+    return "the row stays deleted"
 
 
 def schedule() -> str:

@@ -63,6 +63,14 @@ pub enum Error {
          min.compaction.lag.ms on the topic"
     )]
     Restless(String),
+    /// The backup would not be exact and complete.
+    #[error("{0}\n  no backup was made; --allow-skipped accepts an incomplete one")]
+    Incomplete(String),
+    /// The backups do not determine the state at the target time.
+    #[error(
+        "the state at that time is unknown: {0}\n  restore a whole backup (--backup), or what is known (--accept-loss)"
+    )]
+    Inexact(String),
     /// Decided transactions did not get their markers in time.
     #[error("the transactions of {0} are decided but do not complete: run `weir cluster health`")]
     Unmarked(String),

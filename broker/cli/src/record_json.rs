@@ -9,6 +9,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use storage::record_batch::{RecordHeader, TimestampType};
 
+use crate::produce::Origin;
 use client::produce::NewRecord;
 
 /// Timestamps that are probably in seconds: the years 1973 to 5138, which as milliseconds would be 1970 to 1973.
@@ -34,7 +35,7 @@ pub(super) enum Text {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Header {
-    pub(super) name: String,
+    pub(super) name: Text,
     pub(super) value: Option<Text>,
 }
 
@@ -43,6 +44,8 @@ pub(super) struct Header {
 pub(super) struct RecordJson<'a> {
     pub(super) topic: &'a str,
     pub(super) partition: i32,
+    /// The number of partitions of the topic.
+    pub(super) partition_count: i32,
     pub(super) offset: i64,
     /// ms since the epoch, −1 for none.
     pub(super) timestamp: i64,
@@ -52,7 +55,7 @@ pub(super) struct RecordJson<'a> {
     pub(super) headers: Vec<Header>,
 }
 
-/// A record to produce. Its original topic, partition and offset are ignored. Unknown fields are rejected, because a
+/// A record to produce. Its original topic and offset are ignored. Unknown fields are rejected, because a
 /// misspelled `value` would turn the record into a tombstone.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -64,8 +67,8 @@ pub(super) struct NewRecordJson {
     headers: Vec<Header>,
     #[serde(rename = "topic")]
     _topic: IgnoredAny,
-    #[serde(rename = "partition")]
-    _partition: IgnoredAny,
+    partition: Option<u32>,
+    partition_count: Option<u32>,
     #[serde(rename = "offset")]
     _offset: IgnoredAny,
     timestamp_type: Option<IgnoredAny>,
@@ -74,7 +77,7 @@ pub(super) struct NewRecordJson {
 impl Header {
     pub(super) fn of(header: &RecordHeader) -> Self {
         Header {
-            name: String::from_utf8_lossy(&header.key).into_owned(),
+            name: Text::of(&header.key),
             value: header.value.as_deref().map(Text::of),
         }
     }
@@ -109,7 +112,7 @@ fn milliseconds<'de, D: serde::Deserializer<'de>>(source: D) -> Result<Option<i6
 }
 
 /// Parses one JSON record. The timestamp defaults to `now_ms`.
-pub(super) fn parse(line: &[u8], now_ms: i64) -> Result<NewRecord, String> {
+pub(super) fn parse(line: &[u8], now_ms: i64) -> Result<(NewRecord, Origin), String> {
     // Serde would also accept an array of the fields in order.
     if !line.trim_ascii_start().starts_with(b"{") {
         return Err("expected an object".to_owned());
@@ -131,17 +134,22 @@ pub(super) fn parse(line: &[u8], now_ms: i64) -> Result<NewRecord, String> {
             "timestamps are in ms since 1970, so {time} would be in the 1970s: use {time}000 if it is in seconds"
         ));
     }
-    let headers = record
-        .headers
-        .into_iter()
-        .map(|header| Ok((header.name, header.value.map(Text::bytes).transpose()?)));
-    Ok(NewRecord {
+    let headers = record.headers.into_iter().map(|header| match header.name {
+        Text::Plain(name) => Ok((name, header.value.map(Text::bytes).transpose()?)),
+        Text::Encoded { .. } => Err("a header's name must be a string".to_owned()),
+    });
+    let origin = Origin {
+        partition: record.partition,
+        partition_count: record.partition_count,
+    };
+    let record = NewRecord {
         key: record.key.map(Text::bytes).transpose()?,
         value: record.value.map(Text::bytes).transpose()?,
         headers: headers.collect::<Result<_, String>>()?,
         partition: None,
         timestamp: record.timestamp.unwrap_or(now_ms),
-    })
+    };
+    Ok((record, origin))
 }
 
 pub(super) fn timestamp_type_name(kind: TimestampType) -> &'static str {
@@ -160,21 +168,23 @@ mod tests {
         let written = RecordJson {
             topic: "t",
             partition: 0,
+            partition_count: 3,
             offset: 5,
             timestamp: 7,
             timestamp_type: "create",
             key: Some(Text::of(b"k")),
             value: Some(Text::of(b"\xff\0")),
             headers: vec![Header {
-                name: "h".to_owned(),
+                name: Text::of(b"h"),
                 value: None,
             }],
         };
-        let record = parse(&serde_json::to_vec(&written).unwrap(), 9).unwrap();
+        let (record, origin) = parse(&serde_json::to_vec(&written).unwrap(), 9).unwrap();
+        assert_eq!((origin.partition, origin.partition_count), (Some(0), Some(3)));
         assert_eq!((record.key.as_deref(), record.timestamp), (Some(&b"k"[..]), 7));
         assert_eq!(record.value.as_deref(), Some(&b"\xff\0"[..]));
         assert_eq!(record.headers, [("h".to_owned(), None)]);
-        let least = parse(b"{}", 9).unwrap();
+        let (least, _) = parse(b"{}", 9).unwrap();
         assert_eq!((least.key, least.value, least.timestamp), (None, None, 9));
         let said = |line: &str| parse(line.as_bytes(), 0).unwrap_err();
         assert!(said(r#"{"vlaue":"x"}"#).starts_with("unknown field `vlaue`, expected one of `timestamp`, `key`"));
@@ -183,7 +193,7 @@ mod tests {
         assert!(said(r#"{"timestamp":1700000000}"#).contains("use 1700000000000 if it is in seconds"));
         assert!(said(r#"{"timestamp":"2026-01-31"}"#).starts_with("a timestamp must be an integer, in ms"));
         assert!(parse(br#"{"timestamp":1700000000,"timestamp_type":"create"}"#, 0).is_ok());
-        assert_eq!(parse(br#"{"timestamp":null}"#, 5).unwrap().timestamp, 5);
+        assert_eq!(parse(br#"{"timestamp":null}"#, 5).unwrap().0.timestamp, 5);
         assert!(said(r#"{"value":{"a":1}}"#).starts_with("a key, value or header must be a string, "));
         assert!(
             said(r#"{"value":{"base64":"aGk=","name":"x"}}"#).starts_with("a key, value or header must be a string, ")

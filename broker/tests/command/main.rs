@@ -11,6 +11,7 @@ mod disconnects;
 mod doctor;
 mod embedded;
 mod encryption;
+mod exact_copies;
 mod formats;
 mod groups;
 mod harness;

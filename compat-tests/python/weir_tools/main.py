@@ -154,7 +154,7 @@ def round_trip(tools: Tools) -> str:
 
 def nulls_and_headers(tools: Tools) -> str:
     topic = tools.topic("nulls", 1)
-    tools.produce(topic, ["a:1", "b:", ":c", "none"], "-K", ":", "-Z", "-H", "h=x", "-H", "n")
+    tools.produce(topic, ["a:1", "b:", ":c", ":none"], "-K", ":", "-Z", "-H", "h=x", "-H", "n")
     found = tools.consume(topic, "-f", "%o|%k|%K|%s|%S|%h\\n")
     equal(["0|a|1|1|1|h=x,n=NULL", "1|b|1||-1|h=x,n=NULL", "2||-1|c|1|h=x,n=NULL", "3||-1|none|4|h=x,n=NULL"], found,
           "records")

@@ -55,8 +55,8 @@ pub struct Wanted {
     pub until_ms: Option<i64>,
     /// The topics to restore; empty means all.
     pub topics: Vec<String>,
-    /// If a compacted partition lacks records from before the target time, truncate it at the first gap instead of
-    /// failing.
+    /// If the backups lack records from before the target time, restore the rest instead of failing. A compacted partition then ends at its
+    /// first gap.
     pub accepts_loss: bool,
 }
 

@@ -27,7 +27,7 @@ const MISSING_RECORDS_NOTE: &str =
 const ENDS_EARLY_NOTE: &str =
     "truncated before that time, at records that were compacted away; transactions may be partially restored";
 const OLD_OFFSETS_NOTE: &str = "group offsets were compacted away: some may be older than that time, or missing";
-const TRUNCATED_NOTE: &str = "restored from the earlier backup, because the log was truncated before the later one";
+const TRUNCATED_NOTE: &str = "only the earlier backup applies, because the log was truncated before the later one";
 const DELETED_NOTE: &str = "restored from the earlier backup, because it was deleted before the later one";
 const CREATED_LATER_NOTE: &str =
     "skipped: not in the earlier backup, and the later one has no record from before that time";
@@ -120,6 +120,16 @@ impl Plan {
                 partitions: abbreviate_list(partitions),
                 id: first.id.clone(),
             });
+        }
+        if !wanted.accepts_loss {
+            let inexact = [MISSING_RECORDS_NOTE, TRUNCATED_NOTE].map(|note| Some((note, notes.get(note)?.clone())));
+            let mut causes = format_notes(inexact.into_iter().flatten().collect::<BTreeMap<_, _>>());
+            if around.later.is_none() && wanted.until_ms.is_some_and(|until_ms| until_ms > first.taken_ms) {
+                causes.push("there is no backup after it; take one if the cluster still runs".to_owned());
+            }
+            if !causes.is_empty() {
+                return Err(Error::Inexact(causes.join("; ")));
+            }
         }
         let decisions = decisions.as_ref().map(|Topic { id, ranges, .. }| {
             let has_it = |manifest: &&Manifest| manifest.topics.iter().any(|topic| topic.id == *id);

@@ -13,9 +13,9 @@ use kafka_protocol::messages::{BrokerId, FetchRequest, TopicName};
 use node::config::says_tiered;
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC, TRANSACTION_STATE_TOPIC};
 
-use super::{Fetched, ListedTopic, Offsets, Source, TopicSettings, cluster_state, transactions};
+use super::{Fetched, ListedTopic, Offsets, Source, TopicSettings, cluster_state, hidden, transactions};
 use crate::manifest::ClusterState;
-use crate::{DEFAULT_RETENTION_MS, Error};
+use crate::{DEFAULT_RETENTION_MS, Error, abbreviate_list};
 
 /// The internal topics that are backed up.
 const INTERNAL_TOPICS: [&str; 2] = [CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC];
@@ -46,6 +46,7 @@ pub struct ClusterSource {
     cluster: Arc<Cluster>,
     leaders: RefCell<BTreeMap<TopicPartition, i32>>,
     includes_users: bool,
+    allows_skipped: bool,
 }
 
 impl ClusterSource {
@@ -54,12 +55,18 @@ impl ClusterSource {
             cluster,
             leaders: RefCell::default(),
             includes_users: false,
+            allows_skipped: false,
         }
     }
 
     /// Whether the users' credentials are backed up. The brokers encrypt them.
     pub fn with_users(self, includes_users: bool) -> Self {
         ClusterSource { includes_users, ..self }
+    }
+
+    /// See [`Source::allows_skipped`].
+    pub fn allowing_skipped(self, allows_skipped: bool) -> Self {
+        ClusterSource { allows_skipped, ..self }
     }
 
     /// Retries `attempt` while it fails with an unknown topic. Returns `None` if the topic was deleted.
@@ -126,6 +133,10 @@ impl ClusterSource {
 impl Source for ClusterSource {
     fn now_ms(&self) -> i64 {
         Timestamp::now().as_millisecond()
+    }
+
+    fn allows_skipped(&self) -> bool {
+        self.allows_skipped
     }
 
     async fn cluster_id(&self) -> Result<String, Error> {
@@ -250,7 +261,29 @@ impl Source for ClusterSource {
     }
 
     async fn others(&self) -> Result<ClusterState, Error> {
-        Ok(cluster_state::read(&self.cluster, self.includes_users).await?)
+        let (mut state, mut skipped) = (
+            cluster_state::read(&self.cluster, self.includes_users).await?,
+            Vec::new(),
+        );
+        let hidden = hidden::patterns(&self.cluster, &state.rules).await?;
+        if !hidden.is_empty() {
+            skipped.push(format!(
+                "ACLs hide {} from this user, so the backup lacks those topics and groups, and may have parts of those transactions; \
+                 allow Describe with `weir acl allow`",
+                abbreviate_list(&hidden)
+            ));
+        }
+        match cluster_state::share_offsets(&self.cluster).await {
+            Ok(shares) => state.shares = shares,
+            Err(error) => skipped.push(format!(
+                "share group offsets are not in this backup ({error}): after a restore, set them with `weir group reset --share`"
+            )),
+        }
+        if !self.allows_skipped && !skipped.is_empty() {
+            return Err(Error::Incomplete(skipped.join("\n  ")));
+        }
+        state.left_out.extend(skipped);
+        Ok(state)
     }
 }
 

@@ -19,6 +19,7 @@ const CLUSTER_DEFAULT: ConfigSource = ConfigSource(3);
 /// Settings whose names contain one of these are specific to the source's hosts, or useless without a secret.
 const HOST_SPECIFIC_SETTINGS: [&str; 4] = ["listener", "ssl.", "sasl.", "cordoned."];
 
+/// Reads the cluster state except share groups.
 pub(super) async fn read(cluster: &Cluster, includes_users: bool) -> Result<ClusterState, ClientError> {
     let mut state = settings_and_acls(cluster).await?;
     let users: Vec<String> = cluster.users().await?.into_iter().map(|user| user.name).collect();
@@ -36,13 +37,6 @@ pub(super) async fn read(cluster: &Cluster, includes_users: bool) -> Result<Clus
             "users are not backed up without --users: after a restore, add {} again (`weir user add`)",
             abbreviate_list(&users)
         ));
-    }
-    match share_offsets(cluster).await {
-        Ok(shares) => state.shares = shares,
-        // Missing share group offsets should not fail the whole backup.
-        Err(error) => state.left_out.push(format!(
-            "share group offsets are not in this backup ({error}): after a restore, set them with `weir group reset --share`"
-        )),
     }
     Ok(state)
 }

@@ -2,6 +2,7 @@
 
 mod cluster;
 pub(crate) mod cluster_state;
+mod hidden;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -54,6 +55,11 @@ pub enum Fetched {
 pub trait Source {
     /// The clock, in milliseconds since the epoch.
     fn now_ms(&self) -> i64;
+
+    /// Whether an incomplete or inexact backup succeeds, with a note.
+    fn allows_skipped(&self) -> bool {
+        false
+    }
 
     fn cluster_id(&self) -> impl Future<Output = Result<String, Error>>;
 

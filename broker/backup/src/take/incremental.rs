@@ -151,7 +151,11 @@ impl<S: Source> BackupRun<'_, S> {
             before = Some(copied.backup.pieces.clone());
         }
         let message = "reading it takes longer than its delete.retention.ms, so the backup may contain keys that were deleted meanwhile";
-        self.add_note(message, format!("{}-{}", at.0.name, at.1));
+        let partition = format!("{}-{}", at.0.name, at.1);
+        if !self.source.allows_skipped() {
+            return Err(Error::Incomplete(format!("{partition}: {message}; raise that setting")));
+        }
+        self.add_note(message, partition);
         Ok(false)
     }
 }

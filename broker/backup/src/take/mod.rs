@@ -110,8 +110,7 @@ impl<S: Source> BackupRun<'_, S> {
                 continue;
             }
             for topic in earlier.into_values() {
-                let message =
-                    "in the previous backup but not in this one: deleted, or this user may no longer describe it";
+                let message = "in the previous backup but not in this one, because it was deleted or hidden";
                 self.add_note(message, topic.name);
             }
             let manifest = Manifest {

@@ -50,6 +50,23 @@ fn until(ms: i64) -> Wanted {
     }
 }
 
+/// Asserts that the restore to this time fails by default, and returns one that accepts the loss.
+fn lossy(rig: &Fixture, ms: i64) -> Wanted {
+    assert!(matches!(rig.restore(until(ms)), Err(Error::Inexact(_))));
+    Wanted {
+        accepts_loss: true,
+        ..until(ms)
+    }
+}
+
+#[test]
+fn restore_to_a_time_after_the_last_backup_needs_consent() {
+    let rig = Fixture::new();
+    rig.write(0, 0..3);
+    let taken_ms = rig.backup().unwrap().summary.taken_ms;
+    assert_eq!(rig.restored_values(lossy(&rig, taken_ms + 1)), [0, 1, 2]);
+}
+
 #[test]
 fn incremental_backup_copies_only_new_records() {
     let rig = Fixture::new();
@@ -148,7 +165,7 @@ fn transaction_open_at_backup_gap_is_aborted() {
         write("last", 2, true);
         let moment_ms = rig.run_steps(&[]);
         rig.backup().unwrap();
-        let ([log, ..], notes) = rig.restore_with_notes(until(moment_ms)).unwrap();
+        let ([log, ..], notes) = rig.restore_with_notes(lossy(&rig, moment_ms)).unwrap();
         assert_eq!(committed(&log), expected);
         assert!(log.is_sorted_by(|one, next| one.header.next_offset() <= next.header.base_offset));
         let is_warning =
@@ -171,7 +188,7 @@ fn truncated_log_is_recopied_in_full() {
             rig.restored_values(Wanted::default()),
             Vec::from_iter((0..3).chain(100..100 + added))
         );
-        assert_eq!(rig.restored_values(until(between_ms)), Vec::from_iter(0..5));
+        assert_eq!(rig.restored_values(lossy(&rig, between_ms)), Vec::from_iter(0..5));
     }
 }
 
@@ -340,13 +357,13 @@ fn backup_warns_about_disappeared_topic() {
 }
 
 #[test]
-fn restore_warns_about_records_deleted_before_first_backup() {
+fn restore_reports_records_deleted_before_first_backup() {
     let (rig, dir) = (Fixture::new(), tempfile::tempdir().unwrap());
     rig.write(0, 0..10);
     let before_ms = rig.run_steps(&[]);
     rig.cluster.0.borrow_mut().logs[0].start = 7;
     rig.backup().unwrap();
-    let notes = rig.restore_into(dir.path(), until(before_ms)).unwrap().notes;
+    let notes = rig.restore_into(dir.path(), lossy(&rig, before_ms)).unwrap().notes;
     assert!(
         notes[0].starts_with("a-0: records from before that time may be missing"),
         "{notes:?}"

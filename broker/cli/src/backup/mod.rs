@@ -38,6 +38,9 @@ pub struct BackupArgs {
     /// Include SCRAM users, which the brokers encrypt with their weir.backup.users.key.file
     #[arg(long)]
     users: bool,
+    /// Succeed even if the backup is incomplete, for example because ACLs hide topics
+    #[arg(long)]
+    allow_skipped: bool,
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -92,7 +95,9 @@ pub(super) fn run(args: &BackupArgs) -> Result<(), ToolError> {
 
 async fn take_backup(args: &BackupArgs) -> Result<(), ToolError> {
     let store = open_store(args.place.as_deref().unwrap_or_default())?;
-    let source = ClusterSource::new(args.client.connect().await?).with_users(args.users);
+    let source = ClusterSource::new(args.client.connect().await?)
+        .with_users(args.users)
+        .allowing_skipped(args.allow_skipped);
     let taken = with_progress(async |progress| backup::take(&source, &store, args.full, progress).await).await?;
     let pruned = match args.keep {
         Some(keep) => backup::prune(&store, keep).await.map(Some),

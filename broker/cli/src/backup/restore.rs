@@ -32,7 +32,7 @@ pub struct RestoreArgs {
     /// Restore only these topics
     #[arg(long = "topic", value_name = "NAME", value_delimiter = ',')]
     topics: Vec<String>,
-    /// With --until, truncate a partition whose earlier records were compacted away; with --from-remote, skip damaged objects
+    /// With --until, succeed even if the backups lack records from before that time; with --from-remote, skip damaged objects
     #[arg(long, requires = "may_lose")]
     accept_loss: bool,
     /// Id of the node that will use the directory

@@ -74,7 +74,7 @@ impl GroupConsumer {
 
     /// Consumes the assigned partitions until done, rejoining after each rebalance.
     pub(super) async fn read(mut self, args: &ConsumeArgs) -> Result<(), ToolError> {
-        let mut output = Output::new(args, &self.positions);
+        let mut output = Output::new(args, &self.cluster, &self.positions).await?;
         let ended = loop {
             let name = &self.name;
             // Other members may be slow to rejoin while they process records.

@@ -20,6 +20,7 @@ use super::escapes::{Delimiter, parse_delimiter};
 use super::partitions::resolve_partitions;
 use super::progress::Progress;
 use super::time::parse_time;
+use client::Cluster;
 use client::admin::TopicPartition;
 use client::consume::{Chunk, Consumer, FetchOptions, Position};
 use format::Format;
@@ -154,7 +155,7 @@ pub(super) fn run(args: &ConsumeArgs) -> Result<(), ToolError> {
         }
         let partitions = resolve_partitions(&cluster, &args.topics).await?;
         let positions = offsets::resolve_positions(&cluster, &partitions, start, end, committed).await?;
-        let mut output = Output::new(args, &positions);
+        let mut output = Output::new(args, &cluster, &positions).await?;
         let options = FetchOptions {
             growing: match end {
                 End::Never => topics_without_partition_list(&args.topics),
@@ -209,18 +210,29 @@ struct Output {
 }
 
 impl Output {
-    fn new(args: &ConsumeArgs, positions: &BTreeMap<TopicPartition, Position>) -> Self {
+    async fn new(
+        args: &ConsumeArgs,
+        cluster: &Cluster,
+        positions: &BTreeMap<TopicPartition, Position>,
+    ) -> Result<Self, ToolError> {
+        let mut writer = args.writer();
+        for (name, _) in positions.keys().filter(|_| args.output != RecordFormat::Text) {
+            if !writer.partition_counts.contains_key(name) {
+                let count = cluster.topic(name).await?.partitions.len() as i32;
+                writer.partition_counts.insert(name.clone(), count);
+            }
+        }
         let total = positions
             .values()
             .map(|it| Some(it.end?.saturating_sub(it.next).max(0).unsigned_abs()))
             .sum();
         let is_piped = !std::io::stdout().is_terminal();
-        Output {
-            writer: args.writer(),
+        Ok(Output {
+            writer,
             progress: Progress::for_records(args.count.or(total), is_piped && !args.quiet),
             remaining: args.count.unwrap_or(u64::MAX),
             next_offsets: BTreeMap::new(),
-        }
+        })
     }
 
     /// Prints records until the end position or `--count` is reached. Cancel safe.

@@ -1,5 +1,6 @@
 //! Formats records as text, JSON or YAML.
 
+use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Stdout, Write};
 
 use bytes::Bytes;
@@ -27,6 +28,8 @@ pub(super) enum Style {
 pub(super) struct RecordWriter<W: Write = Stdout> {
     output: BufWriter<W>,
     style: Style,
+    /// The number of partitions of each topic, when reading began.
+    pub(super) partition_counts: BTreeMap<String, i32>,
     pub(super) records: u64,
     /// Total size of the keys and values written.
     pub(super) bytes: u64,
@@ -43,6 +46,7 @@ impl<W: Write> RecordWriter<W> {
         RecordWriter {
             output: BufWriter::with_capacity(BUFFER_BYTES, output),
             style,
+            partition_counts: BTreeMap::new(),
             records: 0,
             bytes: 0,
         }
@@ -58,13 +62,14 @@ impl<W: Write> RecordWriter<W> {
         let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, |it| it.len() as u64);
         self.bytes += length(&record.key) + length(&record.value);
         let out = &mut self.output;
+        let to_json = || to_json(partition, &self.partition_counts, record, kind);
         let written = match &self.style {
             Style::Text(format, null) => {
                 let null: &[u8] = if *null { b"NULL" } else { b"" };
                 write_text_record(out, format, null, partition, record)
             }
-            Style::Json => write_json_line(out, &to_json(partition, record, kind)),
-            Style::Yaml => write_yaml_document(out, &to_json(partition, record, kind)),
+            Style::Json => write_json_line(out, &to_json()),
+            Style::Yaml => write_yaml_document(out, &to_json()),
         };
         written.map_err(ToolError::from_output)
     }
@@ -111,10 +116,16 @@ fn write_text_record(
     Ok(())
 }
 
-fn to_json<'a>(at: &'a TopicPartition, record: &Record, kind: TimestampType) -> RecordJson<'a> {
+fn to_json<'a>(
+    at: &'a TopicPartition,
+    partition_counts: &BTreeMap<String, i32>,
+    record: &Record,
+    kind: TimestampType,
+) -> RecordJson<'a> {
     RecordJson {
         topic: &at.0,
         partition: at.1,
+        partition_count: partition_counts.get(&at.0).map_or(0, |count| *count).max(at.1 + 1),
         offset: record.offset,
         timestamp: record.timestamp,
         timestamp_type: timestamp_type_name(kind),

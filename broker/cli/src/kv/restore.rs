@@ -2,6 +2,7 @@
 //!
 //! Invariant: it never writes to a table that has ever had a record.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use clap::{Args, ValueHint};
@@ -10,6 +11,7 @@ use client::admin::OffsetSpec;
 use files::{Destination, FileImport, Format, ImportOptions, Layout, Origin, Settings, Spool, has_schemas, snapshots};
 use model::columns::{Columns, SETTING};
 use objects::Location;
+use storage::record_batch::Record;
 
 use super::snapshot;
 use super::transfer::log::{self, Log};
@@ -18,6 +20,9 @@ use crate::cluster_args::ClusterArgs;
 use crate::confirm::warn;
 use crate::error::{ToolError, bail, failed};
 use crate::time::{format_time, parse_time};
+
+/// Concurrent producers' timestamps may be out of order by this much.
+const MAX_CLOCK_SKEW_MS: i64 = 5_000;
 
 #[derive(Debug, Args)]
 pub(super) struct RestoreArgs {
@@ -149,19 +154,22 @@ impl RestoreArgs {
         snapshot::file_location(&self.place, &newest.map_err(|why| failed!("{location}: {why}"))?)
     }
 
-    /// Replays the records after the snapshot into `spool`, and warns about writes that may be missing.
+    /// Brings `spool` from the snapshot to the table's state at `--until`, or now. Fails if the log no longer determines that state.
     async fn replay_log(&self, cluster: &Arc<Cluster>, origin: &Origin, spool: &mut Spool) -> Result<(), ToolError> {
         let (name, from) = (origin.table.escape_debug(), origin.offsets.clone());
         let log = Log::find(cluster, &origin.table).await?;
         let Some(log) = log.filter(|log| log.topic.has_log_id(&origin.topic_id)) else {
-            eprintln!(
-                "weir: the original topic {name} is not in this cluster, so writes after the snapshot are not restored"
+            let absent = format!(
+                "the original topic {name} is not in this cluster, so writes after the snapshot are not restored"
             );
+            if self.until.is_some_and(|until| until > origin.taken_ms) {
+                bail!("{absent}, and its state at --until is unknown");
+            }
+            eprintln!("weir: {absent}");
             return Ok(());
         };
         if let Some(lost) = cluster.lost_records(&log.topic, &origin.topic_id, &from).await? {
-            eprintln!("weir: {lost}, so writes after the snapshot are not restored");
-            return Ok(());
+            bail!("{lost}, so the log does not continue the snapshot");
         }
         let (starts, ends) = (
             log.offsets(OffsetSpec::Earliest).await?,
@@ -177,25 +185,61 @@ impl RestoreArgs {
                 log::format_offsets(&ends)
             );
         }
-        let reached = match self.until {
+        let mut reached = match self.until {
             Some(until) => log.read(from, OffsetSpec::Time(until.saturating_add(1)), spool).await?,
             None => log.read_to_end(from, spool).await?,
         };
+        if let Some(until) = self
+            .until
+            .filter(|_| reached.offsets.iter().zip(&ends).any(|(at, end)| at < end))
+        {
+            if reached.has_gaps {
+                bail!(
+                    "the log of {name} has been compacted since the snapshot, so its state at --until is unknown\n  to keep history for \
+                     later restores, set min.compaction.lag.ms above the interval between snapshots"
+                );
+            }
+            check_time_order(&log, reached.offsets.iter().copied().zip(ends), until).await?;
+        } else if reached.has_gaps {
+            // A compacted tombstone would leave its row in the snapshot. The whole log has exactly the current rows.
+            if starts.iter().any(|start| *start > 0) {
+                bail!(
+                    "the log of {name} has been compacted since the snapshot, and trimmed, so it is unknown which rows were deleted"
+                );
+            }
+            *spool = Spool::new(&std::env::temp_dir(), now_ms())?;
+            reached = log.read_to_end(starts, spool).await?;
+            eprintln!("the log has been compacted since the snapshot, so all rows are read from the log");
+        }
         eprintln!(
             "replayed {} from the log, up to offsets {}",
             plural(reached.records, "record"),
             log::format_offsets(&reached.offsets)
         );
-        if let Some(warning) = log.tombstone_warning(&reached, origin.taken_ms) {
-            eprintln!("weir: {warning}\n  `weir kv export {name}` exports its current rows");
-        }
-        if self.until.is_some() && reached.has_gaps {
-            eprintln!(
-                "weir: the log may have been compacted: a row that was overwritten after --until may be stale or missing"
-            );
-        }
         Ok(())
     }
+}
+
+/// The replay ends at each partition's first record after `until`. Fails if that record was dated ahead, and so hides earlier writes.
+async fn check_time_order(log: &Log, rest: impl Iterator<Item = (i64, i64)>, until: i64) -> Result<(), ToolError> {
+    let mut first_times = BTreeMap::new();
+    let visit = |partition: i32, record: &Record| {
+        let (offset, first_ms) = *first_times
+            .entry(partition)
+            .or_insert((record.offset, record.timestamp));
+        if record.timestamp <= until && first_ms.saturating_sub(record.timestamp) > MAX_CLOCK_SKEW_MS {
+            bail!(
+                "the timestamps of {}-{partition} are out of order around --until: offset {offset} is dated {}, but offset {} is dated {}\n  \
+                 choose a time before or after both; message.timestamp.type=LogAppendTime keeps timestamps in order",
+                log.topic.name,
+                format_time(first_ms),
+                record.offset,
+                format_time(record.timestamp)
+            );
+        }
+        Ok(0)
+    };
+    log.for_each_record(rest, 0, visit).await.map(drop)
 }
 
 /// Whether these settings have the same key and value formats as the snapshot.

@@ -11,6 +11,7 @@ use files::text_encoding::TextReader;
 use tokio::sync::{mpsc, oneshot};
 
 use super::key_fields::KeyFields;
+use super::placement::Placement;
 use crate::escapes::Delimiter;
 use crate::output::plural;
 use crate::record_json;
@@ -41,7 +42,7 @@ pub(super) struct InputOptions {
     pub(super) key_fields: Option<KeyFields>,
     pub(super) headers: Vec<(String, Option<Bytes>)>,
     pub(super) null: bool,
-    pub(super) partition: Option<i32>,
+    pub(super) placement: Placement,
 }
 
 /// Warnings to print after the whole input has been read.
@@ -56,12 +57,8 @@ pub(super) struct Input {
     count: u64,
     /// The number of the first text record that is not UTF-8.
     not_utf_8: Option<u64>,
-    /// The number of the first record without the key delimiter, and the count of such records.
-    without_key: Option<(u64, u64)>,
     /// No non-empty CSV row has been read yet.
     is_first_row: bool,
-    /// The first CSV row is a header.
-    has_header: bool,
 }
 
 impl Input {
@@ -86,9 +83,7 @@ impl Input {
             limit,
             count: 0,
             not_utf_8: None,
-            without_key: None,
             is_first_row: true,
-            has_header: false,
         }
     }
 
@@ -109,21 +104,7 @@ impl Input {
                  first, for example with iconv"
             )
         });
-        let without_key = self.without_key.map(|(record, count)| {
-            let more = if count > 1 {
-                format!(", as were {} more", count - 1)
-            } else {
-                String::new()
-            };
-            format!(
-                "record {record} of standard input does not contain the --key-delimiter and was sent without a key{more}"
-            )
-        });
-        let names = self.has_header.then(|| {
-            "the first row of standard input is a header, but was sent as a record; skip it with `tail -n +2`"
-                .to_owned()
-        });
-        not_utf_8.into_iter().chain(without_key).chain(names).collect()
+        not_utf_8.into_iter().collect()
     }
 
     fn read_csv(&mut self, source: impl Read, sender: &mpsc::Sender<Vec<NewRecord>>) -> Result<(), String> {
@@ -192,8 +173,11 @@ impl Input {
             return Ok(None);
         }
         let Some(at) = key_delimiter.find(&bytes, 0) else {
-            self.without_key.get_or_insert((self.count, 0)).1 += 1;
-            return Ok(Some(self.build_record(None, bytes)));
+            return Err(format!(
+                "record {} of standard input does not contain the --key-delimiter: to send it without a key, start it with the \
+                 delimiter and add --null",
+                self.count
+            ));
         };
         if is_text && is_in_quoted_key(&bytes, at, key_delimiter) {
             return Err(format!(
@@ -228,7 +212,7 @@ impl Input {
         if bytes.trim_ascii().is_empty() {
             return Ok(None);
         }
-        let mut record = record_json::parse(bytes, now_ms()).map_err(|problem| {
+        let (mut record, origin) = record_json::parse(bytes, now_ms()).map_err(|problem| {
             format!(
                 "record {} of standard input is not a valid JSON record: {problem}",
                 self.count
@@ -238,7 +222,9 @@ impl Input {
             record.key = Some(self.key_from(fields, record.value.as_deref())?);
         }
         record.headers.extend(self.options.headers.iter().cloned());
-        record.partition = self.options.partition;
+        let partition = self.options.placement.partition(record.key.as_deref(), origin);
+        record.partition = partition
+            .map_err(|problem| format!("record {} of standard input cannot be copied: {problem}", self.count))?;
         Ok(Some(record))
     }
 
@@ -264,8 +250,8 @@ impl Input {
         }
     }
 
-    /// Detects a header, and rejects an ambiguous separator: locales with decimal commas separate fields by `;` or tab.
-    fn check_first_row(&mut self, row: &[Bytes]) -> Result<(), String> {
+    /// Rejects a header, and an ambiguous separator: locales with decimal commas separate fields by `;` or tab.
+    fn check_first_row(&self, row: &[Bytes]) -> Result<(), String> {
         let [key, value] = row else { return Ok(()) };
         let other = [(b';', "';'"), (b'\t', "'\\t'")]
             .into_iter()
@@ -277,7 +263,13 @@ impl Input {
                 self.count
             ));
         }
-        self.has_header = key.eq_ignore_ascii_case(b"key") && value.eq_ignore_ascii_case(b"value");
+        if key.eq_ignore_ascii_case(b"key") && value.eq_ignore_ascii_case(b"value") {
+            return Err(format!(
+                "row {} of standard input is a header, and would be sent as a record: skip it with `tail -n +{}`",
+                self.count,
+                self.count + 1
+            ));
+        }
         Ok(())
     }
 
@@ -287,7 +279,10 @@ impl Input {
             key: key.filter(is_kept),
             value: Some(value).filter(is_kept),
             headers: self.options.headers.clone(),
-            partition: self.options.partition,
+            partition: match self.options.placement {
+                Placement::Fixed(partition) => Some(partition),
+                Placement::ByKey | Placement::Copied(_) => None,
+            },
             timestamp: now_ms(),
         }
     }

@@ -7,8 +7,7 @@ use client::Cluster;
 use model::{FieldPath, KeyFormat, Picker, json};
 
 use crate::cluster_args::topic_setting;
-use crate::confirm::warn;
-use crate::error::{ToolError, did_you_mean};
+use crate::error::{ToolError, did_you_mean, failed};
 
 #[derive(Debug)]
 pub(super) struct KeyFields {
@@ -29,13 +28,13 @@ impl KeyFields {
         if paths.is_empty() {
             return Ok(None);
         }
-        // The permission to write does not include the permission to read settings.
-        let setting = topic_setting(cluster, topic, "kv.key").await.unwrap_or_else(|problem| {
-            warn(&format!(
-                "cannot read kv.key of {topic}, so keys are sent as text: {problem}"
-            ));
-            None
-        });
+        // The permission to write does not include the permission to read settings. Text could be misread as a binary number.
+        let setting = topic_setting(cluster, topic, "kv.key").await.map_err(|problem| {
+            failed!(
+                "cannot read kv.key of {topic}, which says how to encode --key-field: {problem}\n  allow DescribeConfigs on the topic, or \
+                 pass the keys with --key-delimiter"
+            )
+        })?;
         let format = |name: &str| name.parse::<KeyFormat>().map_err(ToolError::failed);
         Ok(Some(KeyFields {
             paths: paths.to_vec(),

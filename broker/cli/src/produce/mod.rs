@@ -2,6 +2,7 @@
 
 mod input;
 mod key_fields;
+mod placement;
 mod summary;
 
 use std::io::IsTerminal;
@@ -14,18 +15,20 @@ use model::{FieldPath, KeyPartitioner};
 use storage::compression::Codec;
 use tokio::sync::mpsc;
 
-use super::cluster_args::{ClusterArgs, block_on, existing_topic, topic_setting, unknown_topic_error};
+use super::cluster_args::{ClusterArgs, block_on, existing_topic, setting_in, unknown_topic_error};
 use super::dynamic_completion;
 use super::error::{ToolError, explain, failed};
 use super::escapes::{Delimiter, parse_delimiter};
 use super::output::{Format, OutputArgs, print_stderr};
 use super::progress::Progress;
 use crate::partitions::check_partition;
-use client::admin::Topic;
+use client::admin::{Resource, Topic};
 use client::produce::{Acks, Producer, ProducerOptions, partition_of};
 use client::{Cluster, ErrorCode};
 use input::{Input, InputFormat, InputOptions};
 use key_fields::KeyFields;
+pub(crate) use placement::Origin;
+use placement::Placement;
 use summary::Report;
 
 const MAX_QUEUED_CHUNKS: usize = 4;
@@ -62,9 +65,12 @@ pub struct ProduceArgs {
     /// Send an empty key or value as null; a null value is a tombstone
     #[arg(short = 'Z', long)]
     null: bool,
-    /// Partition for all records [default: by key, using the Java client's or the table's partitioner; any if there is no key]
+    /// Partition for all records [default: that of a JSON record; else by key, using the Java client's or the table's partitioner]
     #[arg(short = 'p', long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
+    /// With --input json, ignore the records' partitions and place them by key
+    #[arg(long, conflicts_with = "partition")]
+    repartition: bool,
     /// Compression codec
     #[arg(short = 'z', long, value_enum, default_value = "none", value_name = "CODEC")]
     compression: CodecName,
@@ -185,7 +191,7 @@ impl ProduceArgs {
         }
     }
 
-    fn input_options(&self, key_fields: Option<KeyFields>) -> InputOptions {
+    fn input_options(&self, key_fields: Option<KeyFields>, placement: Placement) -> InputOptions {
         let header = |text: &String| match text.split_once('=') {
             Some((name, value)) => (name.to_owned(), Some(value.to_owned().into())),
             None => (text.clone(), None),
@@ -198,7 +204,7 @@ impl ProduceArgs {
             key_fields,
             headers: self.headers.iter().map(header).collect(),
             null: self.null,
-            partition: self.partition,
+            placement,
         }
     }
 }
@@ -228,13 +234,19 @@ pub(super) fn run(args: &ProduceArgs) -> Result<(), ToolError> {
             check_partition(&topic, partition)?;
         }
         let partitioner = match args.partition {
-            None if topic.partitions.len() > 1 => topic_partitioner(&cluster, &args.topic).await,
-            _ => partition_of,
+            None if topic.partitions.len() > 1 => table_partitioner(&cluster, &args.topic).await,
+            _ => None,
         };
+        let placement = match args.partition {
+            Some(partition) => Placement::Fixed(partition),
+            None if args.repartition || partitioner.is_some() || !args.key_fields.is_empty() => Placement::ByKey,
+            None => Placement::Copied(topic.partitions.len() as u32),
+        };
+        let partitioner = partitioner.unwrap_or(partition_of);
         let key_fields = KeyFields::for_topic(&cluster, &args.topic, &args.key_fields).await?;
         let mut producer = Producer::new(cluster, &topic, args.producer_options(partitioner)).await?;
         let (sender, mut records) = mpsc::channel(MAX_QUEUED_CHUNKS);
-        let reader = Input::start(args.input_options(key_fields), sender);
+        let reader = Input::start(args.input_options(key_fields, placement), sender);
         let progress = Progress::for_records(None, !args.quiet && !std::io::stdin().is_terminal());
         let sent = producer
             .run(&mut records, |sent| progress.set(sent.records, sent.bytes))
@@ -262,17 +274,18 @@ pub(super) fn run(args: &ProduceArgs) -> Result<(), ToolError> {
 /// Maps a key and a partition count to a partition.
 type Partitioner = fn(&[u8], usize) -> usize;
 
-/// Returns the partitioner that the topic's `kv.partitioner` selects, or murmur2.
-async fn topic_partitioner(cluster: &Cluster, topic: &str) -> Partitioner {
-    // Producing must work without permission to read the settings, and must not cause an audited refusal.
+/// Returns the partitioner of a table, or the one that `kv.partitioner` selects for a topic that is to become one.
+async fn table_partitioner(cluster: &Cluster, topic: &str) -> Option<Partitioner> {
+    // Producing must work without permission to read the settings, and must not cause an audited refusal. A table rejects misplaced keys.
     if cluster.denies_topic_configs(topic).await.unwrap_or(false) {
-        return partition_of;
+        return None;
     }
-    let partitioner = topic_setting(cluster, topic, "kv.partitioner").await;
-    match partitioner.unwrap_or_default().and_then(|name| name.parse().ok()) {
-        Some(KeyPartitioner::Crc32) => |key, count| KeyPartitioner::Crc32.partition(key, count as i32) as usize,
-        Some(KeyPartitioner::Fnv1a) => |key, count| KeyPartitioner::Fnv1a.partition(key, count as i32) as usize,
-        _ => partition_of,
+    let settings = cluster.configs(&Resource::topic(topic), false).await.ok()?;
+    match setting_in(&settings, "kv.partitioner").and_then(|name| name.parse().ok()) {
+        Some(KeyPartitioner::Crc32) => Some(|key, count| KeyPartitioner::Crc32.partition(key, count as i32) as usize),
+        Some(KeyPartitioner::Fnv1a) => Some(|key, count| KeyPartitioner::Fnv1a.partition(key, count as i32) as usize),
+        _ if setting_in(&settings, "kv.enable") == Some("true") => Some(partition_of),
+        _ => None,
     }
 }
 

@@ -242,7 +242,7 @@ impl Record {
             None => line += &format!(" key {} value {}", text(&self.key), text(&self.value)),
         }
         for header in &self.headers {
-            line += &format!(" {:?}={}", header.name, text(&header.value));
+            line += &format!(" {}={}", text(&Some(header.name.clone())), text(&header.value));
         }
         line
     }

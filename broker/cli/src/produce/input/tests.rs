@@ -10,7 +10,7 @@ fn options() -> InputOptions {
         key_fields: None,
         headers: Vec::new(),
         null: false,
-        partition: None,
+        placement: Placement::ByKey,
     }
 }
 
@@ -75,18 +75,16 @@ fn applies_key_delimiter_headers_and_null_option() {
         key_delimiter: Some(parse_delimiter("::").unwrap()),
         headers: vec![("h".to_owned(), None)],
         null: true,
-        partition: Some(3),
+        placement: Placement::Fixed(3),
         ..options()
     };
-    let (records, notes) = read(with, "k::v\r\nno key\r\n::v:\r\r\nk::\r\n");
-    let notes = notes.unwrap();
-    assert!(notes.len() == 1 && notes[0].starts_with("record 2 of"), "{notes:?}");
-    let expected = [
-        (Some("k"), Some("v")),
-        (None, Some("no key")),
-        (None, Some("v:\r")),
-        (Some("k"), None),
-    ];
+    let (records, notes) = read(with, "k::v\r\n::v:\r\r\nk::\r\nno key\r\n");
+    assert!(
+        notes
+            .unwrap_err()
+            .starts_with("record 4 of standard input does not contain the --key-delimiter")
+    );
+    let expected = [(Some("k"), Some("v")), (None, Some("v:\r")), (Some("k"), None)];
     assert_eq!(pairs(&records), expected);
     assert!(
         records
@@ -235,7 +233,7 @@ fn rejects_csv_with_unclosed_quote_or_ambiguous_separator() {
         assert_eq!((records.len(), outcome), (1, Ok(Vec::new())), "{whole:?}");
     }
     let named = read(csv, "key,value\nk,v\n");
-    assert!(named.0.len() == 2 && named.1.unwrap()[0].contains("is a header"));
+    assert!(named.0.is_empty() && named.1.unwrap_err().contains("is a header"));
 }
 
 #[test]
