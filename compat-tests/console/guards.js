@@ -147,7 +147,7 @@ export const checks = {
     socket.write(`GET /console/api/topics HTTP/1.0\r\nHost: ${host}\r\nConnection: close\r\n\r\n`)
     assert.match(await text(socket), /^HTTP\S+ 403.*through a proxy/s)
     await assertRefused(broker, 405, { method: 'POST' })
-    assert.equal((await get(broker, '/metrics', { headers: { host: 'any.example' } })).status, 200)
+    assert.equal((await get(broker, '/metrics', { headers: { host: 'any.example' } })).status, 403)
     assert.equal((await api(broker, 'records', { name: '__cluster_metadata' })).status, 404)
   },
 

@@ -175,7 +175,7 @@ def _commands(kdc: Kdc) -> str:
 
 
 def _tokens(kdc: Kdc) -> str:
-    """A token is valid only whole, signed and once. The listener names no principal, so the service name selects the keys."""
+    """A token is valid only whole, signed and once. As in the chart, the listener names no principal, and has no krb5.conf."""
     keytab, login = kdc.add("queue/localhost"), _login(kdc, "ana")
     kdc.add(SERVICE)
     kdc.new_key(SERVICE, keytab)
@@ -192,7 +192,8 @@ def _tokens(kdc: Kdc) -> str:
 
     token, other = new_token(), new_token()
     ticket_at = 4 + int.from_bytes(token[:4], "big")
-    with _Weir(kdc, service | {"sasl.enabled.mechanisms": "GSSAPI", "sasl.jaas.config": module}) as broker:
+    with _Weir(kdc, service | {"sasl.enabled.mechanisms": "GSSAPI", "sasl.jaas.config": module},
+               KRB5_CONFIG=str(kdc.directory / "missing")) as broker:
         def status(sent: bytes) -> int:
             with closing(HTTPConnection("127.0.0.1", broker.port, SECONDS)) as http:
                 http.request("GET", "/cluster", headers={"Authorization": b"Negotiate " + base64.b64encode(sent)})

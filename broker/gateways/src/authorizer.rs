@@ -80,15 +80,15 @@ impl TableAuthorizer {
         self.access.is_stale_for(caller.info())
     }
 
-    /// Like [`Self::has_stale_acls_for`], but false without ACLs: a changed password does not end an earlier login.
+    /// Like [`Self::has_stale_acls_for`], but false for an anonymous caller without ACLs.
     pub(super) fn cannot_authorize(&self, caller: &Caller) -> bool {
-        self.acls_apply_to(caller) && self.has_stale_acls_for(caller)
+        (self.acls_apply_to(caller) || caller.has_logged_in()) && self.has_stale_acls_for(caller)
     }
 
     /// Checks that the ACLs are current, and that `caller` may describe the cluster. If `audit` is set, a denial goes to
     /// the audit log.
     pub fn of_cluster(&self, caller: &Caller, audit: bool) -> Result<(), Denied> {
-        match self.cannot_authorize(caller) {
+        match self.acls_apply_to(caller) && self.has_stale_acls_for(caller) {
             true => Err(denied(caller, "describe", "the cluster".to_owned())),
             false => self.check_cluster(caller, audit),
         }

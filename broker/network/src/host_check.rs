@@ -11,6 +11,7 @@ use axum::response::Response;
 
 /// Domain suffixes that an outsider cannot register: they resolve only within a machine, cluster or private network.
 const PRIVATE_SUFFIXES: [&str; 4] = [".localhost", ".svc", ".cluster.local", ".internal"];
+const FETCH_SITE: &str = "sec-fetch-site";
 /// How long a browser may cache a CORS preflight, in seconds.
 const PREFLIGHT_MAX_AGE: &str = "600";
 
@@ -65,6 +66,29 @@ impl Guard {
                 .hosts
                 .iter()
                 .any(|allowed| allowed == "*" || allowed.eq_ignore_ascii_case(&host))
+    }
+}
+
+/// Whether a request has a header that only browsers send.
+pub fn is_from_browser(headers: &HeaderMap) -> bool {
+    let agent = headers.get(header::USER_AGENT);
+    agent.is_some_and(|it| it.as_bytes().starts_with(b"Mozilla/"))
+        || [FETCH_SITE, "origin", "referer"]
+            .iter()
+            .any(|name| headers.contains_key(*name))
+}
+
+/// Whether a page of an unknown site may have caused this request. Images, scripts and links send no `Origin`, and over
+/// plain HTTP to another machine no `Sec-Fetch-Site` either.
+pub fn may_be_cross_site(headers: &HeaderMap) -> bool {
+    if headers.contains_key(header::ORIGIN) {
+        return false;
+    }
+    let text = |name: &str| headers.get(name).and_then(|it| it.to_str().ok());
+    match (text(FETCH_SITE), text("referer")) {
+        (Some(site), _) => site != "same-origin" && site != "none",
+        (None, Some(page)) => page.split('/').nth(2).is_none_or(|host| Some(host) != text("host")),
+        (None, None) => is_from_browser(headers),
     }
 }
 

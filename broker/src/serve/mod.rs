@@ -289,6 +289,7 @@ async fn serve(
     if context.access.is_on() || !node.image().credentials().is_empty() {
         await_metadata_lease(&node).await;
     }
+    let http_guard = listen::http_guard(&config, &listeners);
     for listener in listeners {
         listener.serve(&server, &authenticators);
     }
@@ -302,6 +303,7 @@ async fn serve(
             socket,
             readiness.clone(),
             metrics.clone(),
+            http_guard.clone(),
             admin_paths.clone(),
             secured,
         ));

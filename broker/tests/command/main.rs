@@ -2,6 +2,7 @@
 
 mod access;
 mod adopted;
+mod browsers;
 mod changing_topics;
 mod clusters;
 mod conditions;

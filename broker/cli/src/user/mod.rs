@@ -29,7 +29,7 @@ enum UserCommand {
     List(ClientArgs),
     /// Change a user's password
     Passwd(SetPasswordArgs),
-    /// Delete users; their ACLs and delegation tokens are kept
+    /// Delete users, and end their sessions and delegation tokens; their ACLs are kept
     Delete(DeleteArgs),
 }
 
@@ -115,9 +115,16 @@ async fn delete(args: &DeleteArgs) -> Result<(), ToolError> {
     let all = cluster.users().await?;
     confirm(args.yes, &format!("Delete {}?", args.names.join(", ")))?;
     let mut outcomes = Outcomes::new("user", "deleted");
+    // Users who delete themselves lose their session with the credential that it uses, so that one goes last.
+    let own = match args.client.settings()?.security.sasl().map(|it| it.mechanism()) {
+        Some(name) if name == Mechanism::Scram(Hash::Sha512).name() => Hash::Sha512,
+        _ => Hash::Sha256,
+    };
     for name in &args.names {
         let deleted = async {
-            for (done, (hash, _)) in find_user(&all, name)?.credentials.iter().enumerate() {
+            let mut credentials = find_user(&all, name)?.credentials.clone();
+            credentials.sort_by_key(|(hash, _)| *hash == own);
+            for (done, (hash, _)) in credentials.iter().enumerate() {
                 let result = cluster.delete_password(name, *hash).await;
                 result.map_err(|problem| error_message(&problem, done, *hash))?;
             }

@@ -12,14 +12,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
+use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::serve::ListenerExt;
 use tokio::net::TcpListener;
 use weir_metrics::Metrics;
 use weir_network::authentication::Authenticator;
+use weir_network::host_check::{Guard, is_from_browser};
 
 use crate::TableAuthorizer;
 use sniffing::SniffingListener;
@@ -68,16 +70,19 @@ struct Admin {
     metrics: Arc<Metrics>,
 }
 
-/// Serves the admin listener until the future is dropped. `extra_routes` are served alongside the built-in routes. If
-/// `secured` is set, its authenticator provides TLS and authentication, and its authorizer checks ACLs.
+/// Serves the admin listener until the future is dropped. `extra_routes` are served alongside the built-in routes, and
+/// check `Host` themselves. If `secured` is set, its authenticator provides TLS and authentication, and its authorizer checks ACLs.
 pub async fn serve(
     listener: TcpListener,
     readiness: Arc<dyn Readiness>,
     metrics: Arc<Metrics>,
+    guard: Guard,
     extra_routes: Router,
     secured: Option<(Arc<Authenticator>, Arc<TableAuthorizer>)>,
 ) -> io::Result<()> {
-    let router = router(readiness, metrics).merge(extra_routes);
+    let is_loopback = listener.local_addr()?.ip().is_loopback();
+    let host_check = middleware::from_fn_with_state((Arc::new(guard), is_loopback), check_host);
+    let router = router(readiness, metrics).route_layer(host_check).merge(extra_routes);
     match secured {
         Some((authenticator, authorizer)) => secured::serve(listener, router, authenticator, authorizer).await,
         None => {
@@ -94,6 +99,17 @@ fn router(readiness: Arc<dyn Readiness>, metrics: Arc<Metrics>) -> Router {
         .route("/readyz", get(readyz))
         .route("/metrics", get(render_metrics))
         .with_state(Admin { readiness, metrics })
+}
+
+/// Prevents DNS rebinding. Beyond loopback, scrapers and probes use names that the broker cannot know, so only browsers
+/// are checked there.
+async fn check_host(State((guard, is_loopback)): State<(Arc<Guard>, bool)>, request: Request, next: Next) -> Response {
+    let is_checked = is_loopback || is_from_browser(request.headers());
+    let checked = guard.check_host(request.headers());
+    match checked {
+        Err(reason) if is_checked => (StatusCode::FORBIDDEN, format!("{reason}\n")).into_response(),
+        _ => next.run(request).await,
+    }
 }
 
 async fn readyz(State(admin): State<Admin>) -> Response {

@@ -6,7 +6,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use weir_metrics::Metrics;
 
-use super::{Readiness, ReadinessReport, TroubledPartition, serve};
+use super::{Guard, Readiness, ReadinessReport, TroubledPartition, serve};
 
 #[derive(Default)]
 struct FakeReadiness(Mutex<ReadinessReport>);
@@ -26,6 +26,7 @@ async fn serves_probes_and_metrics() {
         listener,
         switch.clone(),
         Arc::new(Metrics::default()),
+        Guard::default(),
         Router::new(),
         None,
     ));
@@ -80,6 +81,7 @@ async fn closes_non_http_connections_without_response() {
         listener,
         Arc::new(FakeReadiness::default()),
         Arc::new(Metrics::default()),
+        Guard::default(),
         Router::new(),
         None,
     ));

@@ -79,7 +79,7 @@ impl Channel {
                 return Err(failed(
                     Code::Unauthenticated,
                     "unauthorized",
-                    "the login has expired: authenticate again",
+                    "the login has expired or was revoked: authenticate again",
                 ));
             }
             next = page;

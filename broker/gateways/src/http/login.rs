@@ -8,7 +8,7 @@ use axum::response::Response;
 use parking_lot::Mutex;
 use weir_network::authentication::{Caller, IncomingConnection};
 
-/// How long a connection's verified `Authorization` header is accepted without another check.
+/// How long a connection's verified `Authorization` header is accepted without verifying its secret again.
 const LOGIN_CACHE_TTL: Duration = Duration::from_secs(5);
 const CHALLENGE: HeaderValue = HeaderValue::from_static("Basic realm=\"weir\", charset=\"UTF-8\"");
 
@@ -33,7 +33,7 @@ impl Login {
     /// Authenticates a request. Returns `None` if credentials are required and are missing or invalid.
     pub async fn visitor(&self, headers: &HeaderMap) -> Option<Caller> {
         if let Some(caller) = self.connection.as_it_comes() {
-            return Some(caller);
+            return caller.holds().then_some(caller);
         }
         let presented = headers.get(header::AUTHORIZATION)?.as_bytes();
         if let Some((known, caller, checked)) = &*self.cached.lock()
@@ -44,8 +44,11 @@ impl Login {
             return Some(caller.clone());
         }
         let caller = self.connection.log_in_with_header(presented).await?;
-        *self.cached.lock() = Some((presented.to_vec(), caller.clone(), Instant::now()));
-        Some(caller)
+        // A Kerberos token is valid once.
+        if !presented.starts_with(b"Negotiate ") {
+            *self.cached.lock() = Some((presented.to_vec(), caller.clone(), Instant::now()));
+        }
+        caller.holds().then_some(caller)
     }
 
     /// Adds the `WWW-Authenticate` header to a 401 response.

@@ -25,7 +25,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use model::Error;
 use node::Node;
-use table_api::{ApiError, MAX_BODY_BYTES, Request};
+use table_api::{ApiError, MAX_BODY_BYTES, Operation, Request};
 use tables::Tables;
 use weir_network::authentication::Caller;
 use weir_network::connection::handover::{HandedOver, ProtocolHandler};
@@ -260,6 +260,16 @@ impl Session {
             }
             (Path::Unknown, _) => return Err(self.unknown_path()),
         };
+        // This is the only GET that changes anything: it commits the start of a new group.
+        if matches!(&request, Request::Table(_, Operation::Watch(watch)) if watch.group.is_some())
+            && weir_network::host_check::may_be_cross_site(&head.headers)
+            && !caller.info().identity().is_node()
+        {
+            return Err(ApiError::forbidden(
+                "a browser can watch in a group only from a page whose origin is in weir.http.allowed.origins: use \
+                 EventSource or fetch there, or omit group",
+            ));
+        }
         let context = RequestContext {
             caller: &caller,
             connection: Some((&client.responses, &client.throttle)),

@@ -37,7 +37,7 @@ impl AccessControl {
         let caller = connection.as_it_comes();
         caller
             .as_ref()
-            .is_none_or(|caller| authorizer.acls_apply_to(caller))
+            .is_none_or(|caller| caller.has_logged_in() || authorizer.acls_apply_to(caller))
             .then(|| AccessControl {
                 connection: connection.clone(),
                 authorizer: authorizer.clone(),

@@ -91,7 +91,7 @@ impl TableService {
     }
 
     /// Makes a stream fail as soon as the caller may no longer read the table. SQL streams are exempt: SQL checks the
-    /// ACLs for each chunk itself, and checks the login only before each query.
+    /// ACLs and the login for each chunk itself.
     pub(super) fn with_stream_acl_check(
         &self,
         context: RequestContext<'_>,
@@ -107,7 +107,7 @@ impl TableService {
                 true => Err(ApiError::new(
                     401,
                     "unauthorized",
-                    "the login has expired: authenticate again",
+                    "the login has expired or was revoked: authenticate again",
                 )),
                 false if authorizer.cannot_authorize(&caller) => Err(ApiError::unavailable(STALE_ACLS)),
                 false => authorizer

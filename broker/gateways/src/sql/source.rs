@@ -149,10 +149,7 @@ impl Source for CallerCatalog {
         if let Some((throttle, control)) = &self.throttle {
             throttle.pay(self.caller.info().identity(), "postgres", control).await;
         }
-        match self.caller.holds() {
-            true => check_acls_current(&self.catalog.service.authorizer, &self.caller),
-            false => Err(Fault::Protocol.because("the login has expired (connections.max.reauth.ms): reconnect")),
-        }
+        check_caller(&self.catalog.service.authorizer, &self.caller)
     }
 
     fn topics(&self) -> Vec<Topic> {
@@ -280,8 +277,11 @@ impl Source for CallerCatalog {
     }
 }
 
-/// A node with stale ACLs serves nothing, but the client should retry instead of giving up.
-fn check_acls_current(authorizer: &TableAuthorizer, caller: &Caller) -> Result<()> {
+/// Checks the login. A node with stale ACLs serves nothing, but the client should retry instead of giving up.
+fn check_caller(authorizer: &TableAuthorizer, caller: &Caller) -> Result<()> {
+    if !caller.holds() {
+        return Err(Fault::Protocol.because("the login has expired or was revoked: reconnect"));
+    }
     match authorizer.cannot_authorize(caller) {
         true => Err(unavailable(STALE_ACLS)),
         false => Ok(()),
@@ -291,7 +291,7 @@ fn check_acls_current(authorizer: &TableAuthorizer, caller: &Caller) -> Result<(
 fn may_read(authorizer: &TableAuthorizer, caller: &Caller, name: &str, audit: bool) -> Result<()> {
     // An unaudited check only filters the catalog for an admitted query, and takes any error as a denial.
     if audit {
-        check_acls_current(authorizer, caller)?;
+        check_caller(authorizer, caller)?;
     }
     let allowed = authorizer.check_table(caller, Permission::Read, name, audit);
     allowed.map_err(|denied| Fault::Denied.because(denied.to_string()))

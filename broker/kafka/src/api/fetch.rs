@@ -100,8 +100,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         }
     };
     let from_replica = replica_id(&body, version) >= 0;
-    let mut auth_errors = Vec::new();
+    let (mut auth_errors, mut authorized_at) = (Vec::new(), None);
     if authorizer.is_enabled() {
+        authorized_at = Some(context.node.image().offset());
         fetching.claim(principal);
         auth_errors = authorize(authorizer, &fetching.asked, version, from_replica);
     }
@@ -144,6 +145,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         let mut reads = fetch.wait_for_records(&context, deadline, interrupt).await;
         if needs_leader_check(&reads) {
             confirm_leadership(&mut reads).await;
+        }
+        if authorized_at.is_some_and(|offset| offset != context.node.image().offset()) {
+            fetch.withhold_revoked(&context, &mut reads);
         }
         fetch.respond(&context, reads)
     })
@@ -303,6 +307,29 @@ impl Fetch {
                 () = wakeup.notified() => {}
                 () = tokio::time::sleep_until(deadline) => return reads,
                 () = interrupt.triggered() => return reads,
+            }
+        }
+    }
+
+    /// Drops the records that the client has lost the permission for while it waited.
+    fn withhold_revoked(&self, context: &Context, reads: &mut [PartitionRead]) {
+        let authorizer = context.authorizer_for(&self.connection, self.header.api);
+        for read in reads.iter_mut().filter(|read| has_records(&read.data)) {
+            let allowed = match self.from_replica {
+                true => authorizer
+                    .check_cluster()
+                    .map_err(|_| ResponseError::TopicAuthorizationFailed),
+                false => authorizer.check_topic_by_key(topic_key(&read.key, self.header.api_version)),
+            };
+            if let Err(error) = allowed {
+                // A client would take a denial for stale ACLs as final.
+                let is_stale = context.access.is_stale_for(&self.connection);
+                let error = if is_stale {
+                    ResponseError::NotLeaderOrFollower
+                } else {
+                    error
+                };
+                (read.data, read.traffic) = (FetchPartition::error(read.data.index, error.code()), None);
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Provides the cluster's users and delegation tokens to SASL authentication.
 //!
-//! Invariant: every authentication reads this node's current metadata image. There is no cache that could be stale.
+//! Invariant: every authentication, and every check of a session, reads this node's current metadata image. There is no cache that could be stale.
 
 pub mod first;
 
@@ -52,6 +52,16 @@ impl Credentials for MetadataCredentials {
             stored_key: record.stored_key.clone(),
             server_key: record.server_key.clone(),
         })
+    }
+
+    fn has_stored_key(&self, user: &str, hash: Hash, stored_key: &[u8]) -> bool {
+        let image = self.node.image();
+        let record = image.credentials().get(user, hash.id());
+        record.is_some_and(|it| it.stored_key == stored_key)
+    }
+
+    fn token_expiry_ms(&self, id: &str) -> Option<i64> {
+        Some(self.node.image().delegation_tokens().get(id)?.expiration_timestamp)
     }
 
     fn usual_iterations(&self, hash: Hash) -> Option<u32> {

@@ -1,14 +1,15 @@
 //! Authenticates clients of the other protocols, which send a plain password, a token or a Kerberos ticket.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use security::Proof;
 use security::sasl::{Login, Refusal, Server, kerberos};
+use security::tls::ClientCertificate;
 
-use super::{IncomingConnection, now_ms};
+use super::{Authenticator, IncomingConnection, now_ms};
 use crate::connection::ConnectionInfo;
 
 pub enum Credential {
@@ -35,10 +36,24 @@ impl Credential {
 }
 
 /// An authenticated client.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Caller {
     info: Arc<ConnectionInfo>,
+    /// `None` on a listener without TLS and SASL.
+    credentials: Option<Arc<VerifiedCredentials>>,
+}
+
+struct VerifiedCredentials {
+    authenticator: Arc<Authenticator>,
+    certificate: Option<Arc<OnceLock<ClientCertificate>>>,
+    login: Option<Login>,
     expires_at: Option<Instant>,
+}
+
+impl std::fmt::Debug for Caller {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Caller").field(&self.info).finish()
+    }
 }
 
 impl Caller {
@@ -52,9 +67,13 @@ impl Caller {
         !matches!(self.info.identity().proof, Proof::Nothing | Proof::Node)
     }
 
-    /// Whether the session has not expired.
+    /// Whether the session has not expired, and its password, token, ticket or certificate is still valid.
     pub fn holds(&self) -> bool {
-        self.expires_at.is_none_or(|ends| Instant::now() < ends)
+        self.credentials.as_ref().is_none_or(|it| {
+            let certificate = it.certificate.as_ref().and_then(|it| it.get());
+            it.expires_at.is_none_or(|ends| Instant::now() < ends)
+                && it.authenticator.revocation(certificate, it.login.as_ref()).is_none()
+        })
     }
 }
 
@@ -63,7 +82,16 @@ impl IncomingConnection {
     pub fn as_it_comes(&self) -> Option<Caller> {
         (!self.asks_for_login()).then(|| Caller {
             info: self.info().clone(),
-            expires_at: None,
+            credentials: self.certificate.is_some().then(|| self.verified(None, None)),
+        })
+    }
+
+    fn verified(&self, login: Option<Login>, expires_at: Option<Instant>) -> Arc<VerifiedCredentials> {
+        Arc::new(VerifiedCredentials {
+            authenticator: self.authenticator.clone(),
+            certificate: self.certificate.clone(),
+            login,
+            expires_at,
         })
     }
 
@@ -89,7 +117,15 @@ impl IncomingConnection {
             return self.log_in(Credential::of_header(value)?).await;
         };
         let token = BASE64_STANDARD.decode(token).ok()?;
-        let check = move |sasl: &Server| sasl.check_ticket(&token);
+        let is_private = self.authenticator.tls().is_some() || self.info().peer.ip().to_canonical().is_loopback();
+        let check = move |sasl: &Server| match is_private {
+            true => sasl.check_ticket(&token, now_ms()),
+            false => Err(Refusal {
+                told: String::new(),
+                reason: "a Kerberos token over HTTP could be replayed without TLS: use a SASL_SSL listener".to_owned(),
+                user: None,
+            }),
+        };
         self.log_in_with(&[kerberos::MECHANISM], check).await
     }
 
@@ -110,16 +146,17 @@ impl IncomingConnection {
             let lifetime = matching
                 .filter_map(|mechanism| logins.session_lifetime(mechanism, &login))
                 .min();
-            Ok((lifetime, login.identity))
+            Ok((lifetime, login))
         };
         match pre_auth.check_credentials(self, check).await {
-            Ok((lifetime, identity)) => {
+            Ok((lifetime, login)) => {
                 pre_auth.record_login();
                 self.mark_authenticated();
                 let info = ConnectionInfo::new(original.id, original.peer, original.local, original.listener.clone());
+                let expires_at = lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
                 Some(Caller {
-                    info: Arc::new(info.of(identity)),
-                    expires_at: lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime)),
+                    info: Arc::new(info.of(login.identity.clone())),
+                    credentials: Some(self.verified(Some(login), expires_at)),
                 })
             }
             Err(refusal) => {

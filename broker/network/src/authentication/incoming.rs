@@ -3,8 +3,8 @@
 use std::io;
 use std::io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
 
 use rustls::server::{Acceptor, ClientHello, ServerConfig};
 use security::tls;
@@ -44,6 +44,8 @@ pub struct IncomingConnection {
     port: Port,
     /// `None` if the listener has neither TLS nor SASL.
     permit: Option<Arc<PreAuthPermit>>,
+    /// `None` without TLS. Set by the handshake if the client has a certificate.
+    pub(super) certificate: Option<Arc<OnceLock<tls::ClientCertificate>>>,
 }
 
 impl IncomingConnection {
@@ -68,6 +70,7 @@ impl IncomingConnection {
         let permit = authenticator.security.as_ref().map(enter);
         Ok(IncomingConnection {
             permit: permit.transpose()?,
+            certificate: authenticator.tls().map(|_| Arc::default()),
             authenticator,
             info: Arc::new(info),
             port,
@@ -77,6 +80,13 @@ impl IncomingConnection {
     /// The connection. Its identity comes from Kafka's SASL exchange or a client certificate.
     pub fn info(&self) -> &Arc<ConnectionInfo> {
         &self.info
+    }
+
+    /// Why the client's certificate no longer holds, or `None` if it does or there is none.
+    #[inline]
+    pub(crate) fn certificate_revocation(&self) -> Option<&'static str> {
+        self.authenticator
+            .revocation(Some(self.certificate.as_ref()?.get()?), None)
     }
 
     /// Runs `work`. Before authentication, the handshake timeout, eviction or `stop` cancels it.
@@ -165,11 +175,14 @@ impl IncomingConnection {
                 "the client uses HTTP, Redis or PostgreSQL without TLS, but this listener requires TLS",
             ));
         }
+        let mut verified_by = std::sync::Weak::new();
         let accepted = async {
             let hello = LazyConfigAcceptor::new(Acceptor::default(), ReadAhead::new(socket)).await?;
+            let config = tls.config();
+            verified_by = Arc::downgrade(&config);
             let config = match self.port {
-                Port::Clients => with_http2(tls.config(), &hello.client_hello()),
-                Port::Admin => tls.config(),
+                Port::Clients => with_http2(config, &hello.client_hello()),
+                Port::Admin => config,
             };
             // This step signs the handshake, which takes a millisecond with some keys.
             self.pre_auth()
@@ -185,6 +198,9 @@ impl IncomingConnection {
             }
             _ => failed(&self.explain_tls_error(first, &error)),
         })?;
+        if let Some((slot, chain)) = self.certificate.as_ref().zip(stream.get_ref().1.peer_certificates()) {
+            let _ = slot.set(tls::ClientCertificate::new(chain, verified_by));
+        }
         if self.authenticator.sasl_state().is_none() {
             let identity = tls.identity(stream.get_ref().1.peer_certificates());
             let _ = self

@@ -3,6 +3,8 @@
 //! Invariant: unauthenticated connections have separate limits on count, time, memory and CPU ([`PreAuthLimits`]), so
 //! they cannot slow down authenticated clients.
 //!
+//! Invariant: each request, and each chunk of a stream, checks that its password, token, ticket or certificate is still valid.
+//!
 //! An [`Authenticator`] holds a listener's security settings, and an [`IncomingConnection`] is one connection to it.
 //! Kafka clients authenticate through a [`Session`], other clients as a [`Caller`]. [`reload`] keeps certificates and
 //! settings up to date.
@@ -134,6 +136,19 @@ impl Authenticator {
 
     fn sasl_state(&self) -> Option<&ArcSwap<SaslState>> {
         self.security.as_ref()?.sasl_state.as_ref()
+    }
+
+    /// Why a connection's certificate or login no longer holds, or `None` if both do.
+    fn revocation(
+        &self,
+        certificate: Option<&tls::ClientCertificate>,
+        login: Option<&sasl::Login>,
+    ) -> Option<&'static str> {
+        if certificate.is_some_and(|it| self.tls().is_some_and(|tls| !tls.still_trusts(it))) {
+            return Some("its certificate has expired or is no longer trusted");
+        }
+        let login = login?;
+        self.sasl_state()?.load().sasl.revocation(login, now_ms)
     }
 }
 

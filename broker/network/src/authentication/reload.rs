@@ -1,7 +1,7 @@
 //! Reloads the listeners' certificate files, dynamic settings and identity provider keys.
 //!
 //! Invariant: settings that cannot be applied change nothing and are logged once; at startup they keep the listener
-//! disabled. Open connections keep their original settings.
+//! disabled. Open connections continue unless the new settings reject their credentials.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

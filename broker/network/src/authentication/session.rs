@@ -1,6 +1,6 @@
 //! SASL for Kafka clients: SaslHandshake, SaslAuthenticate and re-authentication (KIP-368).
 //!
-//! Invariants: other requests need an unexpired session; a connection's principal never changes; no request is accepted
+//! Invariants: other requests need an unexpired and unrevoked session; a connection's principal never changes; no request is accepted
 //! after a failure. Each SASL step completes before the next request is handled.
 
 use std::mem;
@@ -10,11 +10,12 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{
-    ApiKey, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+    AlterUserScramCredentialsRequest, ApiKey, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+    SaslHandshakeResponse,
 };
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use parking_lot::Mutex;
-use security::sasl::{Exchange, Login, Refusal, Step, kerberos};
+use security::sasl::{Credential, Exchange, Hash, Login, Refusal, Step, kerberos};
 use weir_wire::{RequestHeader, Response};
 
 use super::{IncomingConnection, SaslState, now_ms};
@@ -25,6 +26,9 @@ const MAX_FIELDS: usize = 64;
 
 /// The first byte of a client's first GSSAPI token. No API key starts with it.
 const GSSAPI_TAG: u8 = 0x60;
+
+/// Larger requests to change passwords are not searched for the client's own.
+const MAX_OWN_PASSWORD_REQUEST_BYTES: usize = 16 << 10;
 
 const MIN_REAUTH_INTERVAL: Duration = Duration::from_secs(1);
 const ILLEGAL_STATE: i16 = ResponseError::IllegalSaslState.code();
@@ -39,6 +43,7 @@ struct State {
     stage: SaslStage,
     /// Fixed by the first login.
     mechanism: &'static str,
+    login: Option<Login>,
     expires_at: Option<Instant>,
     last_reauth: Option<Instant>,
 }
@@ -73,6 +78,7 @@ impl Session {
                 state: Mutex::new(State {
                     stage: SaslStage::New,
                     mechanism: "",
+                    login: None,
                     expires_at: None,
                     last_reauth: None,
                 }),
@@ -115,6 +121,15 @@ impl Session {
         self.state.lock().mechanism == kerberos::MECHANISM
     }
 
+    /// Why the login no longer holds, or `None` if it does.
+    pub(crate) fn revocation(&self) -> Option<&'static str> {
+        self.revocation_of(&self.state.lock())
+    }
+
+    fn revocation_of(&self, state: &State) -> Option<&'static str> {
+        self.incoming.authenticator.revocation(None, state.login.as_ref())
+    }
+
     /// Handles SASL requests, and rejects others without a valid session. `None` means: dispatch the request.
     pub fn take(self: &Arc<Self>, request: &Request) -> Option<Outcome> {
         let (api, now) = (request.header.api, request.received_at);
@@ -135,6 +150,7 @@ impl Session {
                 let reason = "its login has run out, and the client has not renewed it (connections.max.reauth.ms, or its token's end)";
                 Outcome::Close(reason.into())
             }
+            SaslStage::LoggedIn if let Some(reason) = self.revocation_of(&state) => Outcome::Close(reason.into()),
             SaslStage::LoggedIn if is_handshake => illegal_sasl_state(&request.header),
             SaslStage::LoggedIn if is_step => {
                 let response = SaslAuthenticateResponse::default()
@@ -144,7 +160,14 @@ impl Session {
                     )));
                 error_response(&request.header, &response)
             }
-            SaslStage::LoggedIn => return None,
+            SaslStage::LoggedIn => {
+                if api.is(ApiKey::AlterUserScramCredentials)
+                    && let Some(login) = &mut state.login
+                {
+                    add_own_credential(login, request);
+                }
+                return None;
+            }
             SaslStage::New if is_handshake => self.handle_handshake(&mut state, request),
             SaslStage::New => {
                 let reason = format!(
@@ -274,7 +297,7 @@ impl Session {
         let mut state = self.state.lock();
         let lifetime = self.sasl_state().session_lifetime(state.mechanism, login);
         state.expires_at = lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
-        state.stage = SaslStage::LoggedIn;
+        (state.stage, state.login) = (SaslStage::LoggedIn, Some(login.clone()));
         self.incoming.pre_auth().record_login();
         self.incoming.mark_authenticated();
         Ok(lifetime)
@@ -291,6 +314,24 @@ impl Session {
     fn sasl_state(&self) -> Arc<SaslState> {
         let logins = self.incoming.authenticator.sasl_state();
         logins.expect("a session's listener has SASL").load_full()
+    }
+}
+
+/// Lets the connection on which users change their own password continue.
+fn add_own_credential(login: &mut Login, request: &Request) {
+    let is_small = request.body.len() <= MAX_OWN_PASSWORD_REQUEST_BYTES;
+    let Some(Ok(body)) = is_small.then(|| request.decode::<AlterUserScramCredentialsRequest>()) else {
+        return;
+    };
+    let own = body
+        .upsertions
+        .iter()
+        .find(|it| it.name.as_str() == login.identity.principal.name);
+    if let Some(own) = own
+        && let Some(hash) = Hash::with_id(own.mechanism)
+    {
+        let credential = Credential::of_salted(hash, &own.salted_password, &own.salt, own.iterations.unsigned_abs());
+        login.add_credential(hash, credential.stored_key);
     }
 }
 

@@ -22,9 +22,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::task::AtomicWaker;
+use kafka_protocol::messages::ApiKey;
 use tokio::time::Sleep;
 use weir_metrics::{Limit, Metrics};
-use weir_wire::Part;
+use weir_wire::{Part, versions};
 
 use super::budget::{Budget, MemoryCharge, PendingGrant};
 use super::fault_in::FaultIn;
@@ -444,6 +445,13 @@ impl<S: Service> Connection<S> {
                     Poll::Ready(outcome) => front.outcome = outcome,
                     Poll::Pending => break,
                 }
+                // A fetch may have waited for records that were written after its login was revoked.
+                if is_fetch(front.api)
+                    && let Some(reason) =
+                        (self.incoming.certificate_revocation()).or_else(|| self.session.as_ref()?.revocation())
+                {
+                    front.outcome = Outcome::Close(reason.into());
+                }
                 continue;
             }
             let Some(front) = self.pending.pop_front() else { break };
@@ -499,6 +507,12 @@ impl<S: Service> Connection<S> {
         }
         released
     }
+}
+
+fn is_fetch(api: usize) -> bool {
+    [ApiKey::Fetch, ApiKey::ShareFetch]
+        .into_iter()
+        .any(|key| versions::position(key as i16) == Some(api))
 }
 
 /// Queues an [`Outcome::Large`] to be built when memory is available. Other outcomes are unchanged.

@@ -55,6 +55,9 @@ pub enum SettingsError {
         "this request uses HTTP, which would send the password unencrypted: use a SASL_SSL listener, or allow it with sasl.mechanism=PLAIN"
     )]
     Exposed,
+    /// Whoever observes the token could send it to another broker, or with another request.
+    #[error("this request uses HTTP, whose Kerberos token could be replayed without TLS: use a SASL_SSL listener")]
+    Replayable,
     #[error(transparent)]
     Tls(#[from] TlsError),
     #[error(transparent)]
@@ -121,10 +124,12 @@ impl Settings {
     /// The HTTP `Authorization` header for this server, or `None` without SASL.
     pub async fn authorization(&self, server: IpAddr) -> Result<Option<String>, SettingsError> {
         let Some(sasl) = &self.sasl else { return Ok(None) };
-        if sasl.mechanism().starts_with("SCRAM") && !self.has_tls() && !server.to_canonical().is_loopback() {
-            return Err(SettingsError::Exposed);
+        let is_observable = !self.has_tls() && !server.to_canonical().is_loopback();
+        match sasl.mechanism() {
+            name if is_observable && name.starts_with("SCRAM") => Err(SettingsError::Exposed),
+            sasl::kerberos::MECHANISM if is_observable => Err(SettingsError::Replayable),
+            _ => Ok(Some(sasl.authorization().await?)),
         }
-        Ok(Some(sasl.authorization().await?))
     }
 }
 

@@ -89,6 +89,10 @@ async fn scram_password_is_not_sent_over_remote_plaintext_http() {
         scram.authorization(elsewhere).await,
         Err(SettingsError::Exposed)
     ));
+    assert!(matches!(
+        login("GSSAPI").authorization(elsewhere).await,
+        Err(SettingsError::Replayable)
+    ));
     assert!(login("PLAIN").authorization(elsewhere).await.unwrap().is_some());
     assert!(!format!("{scram:?}").contains("secret"));
 }

@@ -5,6 +5,7 @@ use std::fmt;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use zeroize::Zeroizing;
 
+use super::login::Verifier;
 use super::{Credential, Hash, Login};
 use crate::Proof;
 
@@ -12,6 +13,16 @@ use crate::Proof;
 pub trait Credentials: Send + Sync + 'static {
     /// A user's SCRAM credential for this hash.
     fn scram(&self, user: &str, hash: Hash) -> Option<Credential>;
+
+    /// Whether a user's SCRAM credential has this stored key. Called for every request.
+    fn has_stored_key(&self, user: &str, hash: Hash, stored_key: &[u8]) -> bool {
+        self.scram(user, hash).is_some_and(|it| it.stored_key == stored_key)
+    }
+
+    /// The expiry of a delegation token. Called for every request.
+    fn token_expiry_ms(&self, id: &str) -> Option<i64> {
+        self.delegation_token(id).map(|token| token.expires_ms)
+    }
 
     /// The iteration count of any stored credential. It is reported for unknown users, so that they look real.
     fn usual_iterations(&self, hash: Hash) -> Option<u32>;
@@ -42,9 +53,15 @@ impl DelegationToken {
     }
 
     /// Checks the expiry. The caller must have verified the secret.
-    pub(super) fn login(&self, now_ms: i64) -> Result<Login, &'static str> {
+    pub(super) fn login(&self, id: &str, now_ms: i64) -> Result<Login, &'static str> {
+        let verifier = Verifier::DelegationToken(id.to_owned());
         match now_ms <= self.expires_ms {
-            true => Ok(Login::new(&self.owner, Proof::DelegationToken, Some(self.expires_ms))),
+            true => Ok(Login::new(
+                &self.owner,
+                Proof::DelegationToken,
+                Some(self.expires_ms),
+                verifier,
+            )),
             false => Err("the delegation token has expired"),
         }
     }

@@ -1,5 +1,9 @@
 //! The results of a SASL exchange.
 
+use std::sync::Arc;
+
+use super::Hash;
+use super::bearer::Key;
 use crate::{Identity, Principal, Proof};
 
 /// Untrusted text is truncated to this length for logging.
@@ -11,14 +15,50 @@ pub struct Login {
     pub identity: Identity,
     /// When the credential expires; `None` for passwords.
     pub expires_ms: Option<i64>,
+    /// The login holds while any of these is valid. There are several after its user has sent a new password.
+    pub(super) verifiers: Vec<Verifier>,
+}
+
+/// What a login was verified against. See [`Server::revocation`](super::Server::revocation).
+#[derive(Clone, PartialEq, Eq)]
+pub(super) enum Verifier {
+    /// The stored key of a SCRAM credential.
+    Stored(Hash, Vec<u8>),
+    /// The fingerprint of a password in the listener's settings.
+    Configured(Vec<u8>),
+    /// The id of a delegation token.
+    DelegationToken(String),
+    /// The identity provider's key that signed a token.
+    SigningKey(Arc<Key>),
+    /// The end of a Kerberos ticket, in Unix milliseconds. Clients are not told, because they would reauthenticate
+    /// with the same ticket.
+    Ticket(i64),
+}
+
+impl std::fmt::Debug for Verifier {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Verifier").finish_non_exhaustive()
+    }
 }
 
 impl Login {
-    pub(super) fn new(user: &str, proof: Proof, expires_ms: Option<i64>) -> Self {
+    pub(super) fn new(user: &str, proof: Proof, expires_ms: Option<i64>, verifier: Verifier) -> Self {
         let principal = Principal::user(user);
         Login {
             identity: Identity { principal, proof },
             expires_ms,
+            verifiers: vec![verifier],
+        }
+    }
+
+    /// Keeps a password login valid if its user's credential becomes this one, whose salted password the client has
+    /// sent. Changing a password takes one request per mechanism.
+    pub fn add_credential(&mut self, hash: Hash, stored_key: Vec<u8>) {
+        if matches!(self.verifiers[0], Verifier::Stored(..)) {
+            if self.verifiers.len() > Hash::ALL.len() {
+                self.verifiers.remove(1);
+            }
+            self.verifiers.push(Verifier::Stored(hash, stored_key));
         }
     }
 }

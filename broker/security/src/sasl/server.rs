@@ -6,6 +6,7 @@ use std::{fmt, future, mem};
 use super::bearer::{self, Validator};
 use super::jaas::Jaas;
 use super::kerberos::{self, Acceptor, KerberosServer};
+use super::login::Verifier;
 use super::mechanism::{check_class, settings_of};
 use super::passwords::Passwords;
 use super::scram::{ScramServer, new_nonce};
@@ -110,7 +111,7 @@ impl Server {
         {
             let text = "Authentication failed: Invalid username or password";
             return token
-                .login(now_ms)
+                .login(user, now_ms)
                 .map_err(|reason| Refusal::new(text, reason).with_user(user));
         }
         self.0.passwords.check(user, password)
@@ -127,10 +128,29 @@ impl Server {
         }
     }
 
+    /// Why an earlier login no longer holds, or `None` if it does. Cheap enough for every request. The caller checks
+    /// [`Login::expires_ms`].
+    pub fn revocation(&self, login: &Login, now_ms: impl Fn() -> i64) -> Option<&'static str> {
+        let (shared, user) = (&*self.0, &login.identity.principal.name);
+        let is_valid = |verifier: &Verifier| match verifier {
+            Verifier::Stored(hash, key) => shared.passwords.has_stored(user, *hash, key),
+            Verifier::Configured(fingerprint) => shared.passwords.has_configured(user, fingerprint),
+            Verifier::DelegationToken(id) => shared.stored.token_expiry_ms(id).is_some_and(|end| now_ms() <= end),
+            Verifier::SigningKey(key) => shared.bearer.as_ref().is_some_and(|it| it.keys.contains(key)),
+            Verifier::Ticket(end_ms) => shared.kerberos.is_some() && now_ms() <= *end_ms,
+        };
+        (!login.verifiers.iter().any(is_valid)).then(|| match login.verifiers[0] {
+            Verifier::Stored(..) | Verifier::Configured(_) => "its user was deleted, or the password was changed",
+            Verifier::DelegationToken(_) => "its delegation token has expired or was revoked",
+            Verifier::SigningKey(_) => "the identity provider has withdrawn the key that signed its token",
+            Verifier::Ticket(_) => "its Kerberos ticket has expired",
+        })
+    }
+
     /// Checks the Kerberos token of an HTTP request. Reads the keytab and writes the replay cache.
     #[doc(hidden)]
-    pub fn check_ticket(&self, token: &[u8]) -> Result<Login, Refusal> {
-        self.acceptor()?.accept_http(token)
+    pub fn check_ticket(&self, token: &[u8], now_ms: i64) -> Result<Login, Refusal> {
+        self.acceptor()?.accept_http(token, now_ms)
     }
 
     fn acceptor(&self) -> Result<&Acceptor, Refusal> {
@@ -197,7 +217,7 @@ impl Exchange {
             }
             State::Challenged(challenged) => return challenged.finish(&*shared.stored, message, now_ms),
             State::AwaitingTicket => {
-                let (accepted, reply) = self.server.acceptor()?.accept(message)?;
+                let (accepted, reply) = self.server.acceptor()?.accept(message, now_ms)?;
                 self.state = State::AcceptedTicket(accepted);
                 return match reply.is_empty() {
                     true => self.step(&[], now_ms),

@@ -30,4 +30,4 @@ pub use client::{client_config, server_name};
 pub use diagnostics::{begins_a_record, explain, refusal};
 pub use error::{StoreError, TlsError};
 pub use rejection::with_specific_alerts;
-pub use server::Server;
+pub use server::{ClientCertificate, Server};

@@ -1,8 +1,9 @@
-//! A listener's TLS configuration, reloadable at runtime. Open connections keep their original one.
+//! A listener's TLS configuration, reloadable at runtime. Open connections keep their keys, but their client
+//! certificates must stay trusted.
 
 use std::fmt;
 use std::net::Ipv4Addr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -39,6 +40,33 @@ struct State {
     client_config: Option<Arc<ClientConfig>>,
 }
 
+/// The certificate chain of an open connection.
+pub struct ClientCertificate {
+    chain: Vec<CertificateDer<'static>>,
+    /// The earliest expiry in the chain that has not passed yet, in Unix seconds, and the configuration that last
+    /// verified the chain.
+    verified: Mutex<(i64, Weak<ServerConfig>)>,
+}
+
+impl ClientCertificate {
+    /// `config` has verified the chain in a handshake.
+    pub fn new(chain: &[CertificateDer<'static>], config: Weak<ServerConfig>) -> Self {
+        ClientCertificate {
+            verified: Mutex::new((next_expiry(chain, UnixTime::now()), config)),
+            chain: chain.to_vec(),
+        }
+    }
+}
+
+fn next_expiry(chain: &[CertificateDer], now: UnixTime) -> i64 {
+    let ends = chain
+        .iter()
+        .filter_map(|it| Some(CertificateInfo::parse(it)?.not_after));
+    ends.filter(|end| *end >= now.as_secs() as i64)
+        .min()
+        .unwrap_or(i64::MAX)
+}
+
 impl Server {
     /// Loads the stores. An expired or not yet valid certificate only logs a warning, because the other listeners may
     /// be needed to replace it.
@@ -72,6 +100,23 @@ impl Server {
             principal: Principal::user(name.ok_or(TlsError::NoRule(subject))?),
             proof: Proof::Certificate,
         })
+    }
+
+    /// Whether a handshake would still accept this certificate. Verifies it again only after a reload or an expiry.
+    pub fn still_trusts(&self, certificate: &ClientCertificate) -> bool {
+        let (state, now) = (self.current.load(), UnixTime::now());
+        let mut verified = certificate.verified.lock();
+        if now.as_secs() as i64 <= verified.0 && verified.1.as_ptr() == Arc::as_ptr(&state.config) {
+            return true;
+        }
+        let Some((trust, (leaf, issuers))) = state.trust.as_ref().zip(certificate.chain.split_first()) else {
+            return false;
+        };
+        let is_trusted = trust.verify_client_cert(leaf, issuers, now).is_ok();
+        if is_trusted {
+            *verified = (next_expiry(&certificate.chain, now), Arc::downgrade(&state.config));
+        }
+        is_trusted
     }
 
     /// Re-reads the stores, and returns whether a change was applied. Invalid stores are reported once, until they

@@ -17,7 +17,7 @@ fn topic(name: &'static str) -> TopicName {
     TopicName(StrBytes::from_static_str(name))
 }
 
-fn fetch(name: &'static str, max: i32) -> FetchRequest {
+pub(super) fn fetch(name: &'static str, max: i32) -> FetchRequest {
     let partition = FetchPartition::default().with_partition_max_bytes(max);
     let topic = FetchTopic::default()
         .with_topic(topic(name))

@@ -9,7 +9,7 @@ use super::wire::Conn;
 use super::{SecuredBroker, eventually};
 use crate::harness::{captured, weir};
 
-const ACL_SETTINGS: [&str; 2] = [
+pub(super) const ACL_SETTINGS: [&str; 2] = [
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users=User:ANONYMOUS",
 ];
@@ -21,7 +21,7 @@ impl SecuredBroker {
     }
 }
 
-fn http_request(user: &str, line: &str, body: &str) -> String {
+pub(super) fn http_request(user: &str, line: &str, body: &str) -> String {
     let login = match user {
         "" => String::new(),
         user => format!(
@@ -132,7 +132,7 @@ fn http_requests_enforce_acls() {
 }
 
 /// Pipelines `commands`, and returns the first word of the next `lines` reply lines.
-fn redis(wire: &mut BufReader<Conn>, commands: &[&str], lines: usize) -> Vec<String> {
+pub(super) fn redis(wire: &mut BufReader<Conn>, commands: &[&str], lines: usize) -> Vec<String> {
     let mut sent = String::new();
     for command in commands {
         sent += &format!("*{}\r\n", command.split(' ').count());

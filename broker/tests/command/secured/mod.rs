@@ -4,6 +4,7 @@ mod certificates;
 mod controllers;
 mod gateways;
 mod logins;
+mod revocation;
 mod unauthenticated;
 mod users;
 pub(crate) mod wire;

@@ -119,7 +119,7 @@ fn has_expired(token: &DelegationTokenRecord, now_ms: i64) -> bool {
     token.expiration_timestamp < now_ms
 }
 
-fn removal_record(token: &DelegationTokenRecord) -> Record {
+pub(super) fn removal_record(token: &DelegationTokenRecord) -> Record {
     let token_id = token.token_id.clone();
     Record::RemoveDelegationToken(RemoveDelegationTokenRecord { token_id })
 }

@@ -1,7 +1,7 @@
 //! AlterUserScramCredentials, and the creation of a cluster's initial users.
 //!
 //! As in Kafka, each user gets a separate result and may appear only once in a request. Unlike in Kafka, the number of
-//! users and the size of names and salts are limited.
+//! users and the size of names and salts are limited, and deleting a user revokes its delegation tokens.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +18,7 @@ use node::metadata::record::{Record, RemoveUserScramCredentialRecord, UserScramC
 use security::sasl::{Credential, Hash, ITERATIONS};
 use weir_config::users::{MAX_INITIAL_USERS, UsersConfig};
 
+use super::delegation_tokens::removal_record;
 use super::{ApiError, Decision};
 use crate::error_fields::ErrorFields;
 
@@ -67,6 +68,11 @@ pub fn alter_users(
                     return Err(ApiError::new(ResponseError::PolicyViolation, message));
                 }
                 left -= 1;
+                if image.credentials().of_user(user).count() == 1 {
+                    let owner = format!("User:{}", user.as_str());
+                    let owned = image.delegation_tokens().iter().filter(|it| it.owner == owner);
+                    records.extend(owned.map(removal_record));
+                }
             }
             records.push(record);
             Ok(())

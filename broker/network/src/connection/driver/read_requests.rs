@@ -318,7 +318,9 @@ impl<S: Service> Connection<S> {
                     connection: self.info.clone(),
                     received_at,
                 };
-                let outcome = if let Some(outcome) = self.session.as_ref().and_then(|session| session.take(&request)) {
+                let outcome = if let Some(reason) = self.incoming.certificate_revocation() {
+                    Outcome::Close(reason.into())
+                } else if let Some(outcome) = self.session.as_ref().and_then(|session| session.take(&request)) {
                     is_sasl = true;
                     outcome
                 } else if is_barrier {

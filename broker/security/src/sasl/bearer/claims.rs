@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::Proof;
 use crate::sasl::Login;
-use crate::sasl::login::sanitize_for_log;
+use crate::sasl::login::{Verifier, sanitize_for_log};
 
 /// The claims that a token must have.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ impl ExpectedClaims {
     }
 
     /// Validates the claims. The error is meant for the log.
-    pub(super) fn check(&self, claims: &Value, now_ms: i64) -> Result<Login, String> {
+    pub(super) fn check(&self, claims: &Value, now_ms: i64, verifier: Verifier) -> Result<Login, String> {
         if let Some(issuer) = &self.issuer
             && claims["iss"].as_str() != Some(issuer)
         {
@@ -63,7 +63,7 @@ impl ExpectedClaims {
         let user = user.ok_or_else(|| format!("the token's claim {:?} has no user name", self.subject))?;
         // A token accepted only thanks to clock skew must not yield an already expired session.
         let until_ms = if now_ms < expires_ms { expires_ms } else { last_ms };
-        Ok(Login::new(user, Proof::Bearer, Some(until_ms)))
+        Ok(Login::new(user, Proof::Bearer, Some(until_ms), verifier))
     }
 
     fn matches_audience(&self, audience: &Value) -> bool {

@@ -12,7 +12,7 @@ use tokio::runtime::Builder;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::keys::KeySet;
+use super::keys::{Key, KeySet};
 use crate::Properties;
 use crate::sasl::SaslError;
 use crate::sasl::endpoint::Endpoint;
@@ -68,6 +68,10 @@ impl KeySource {
 
     pub(super) fn current(&self) -> Arc<KeySet> {
         self.keys.load_full()
+    }
+
+    pub(in crate::sasl) fn contains(&self, key: &Arc<Key>) -> bool {
+        self.keys.load().contains(key)
     }
 
     /// Triggers a background refresh, because the provider may have new keys.

@@ -3,6 +3,8 @@
 //! Invariant: a token can only choose among the algorithms that the provider's key supports. Unsigned tokens, HMAC
 //! algorithms, and keys embedded in or referenced by a token are never accepted.
 
+use std::sync::Arc;
+
 use aws_lc_rs::signature::{self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use serde::Deserialize;
@@ -50,10 +52,10 @@ pub(in crate::sasl) enum VerifyError {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::sasl) struct KeySet(Vec<Key>);
+pub(in crate::sasl) struct KeySet(Vec<Arc<Key>>);
 
 #[derive(Debug, PartialEq, Eq)]
-struct Key {
+pub(in crate::sasl) struct Key {
     id: Option<String>,
     /// If set, the only algorithm allowed with this key.
     algorithm: Option<String>,
@@ -84,15 +86,19 @@ impl KeySet {
         if keys.len() > MAX_KEYS {
             return Err(format!("the key set has more than {MAX_KEYS} keys"));
         }
-        Ok(KeySet(keys.iter().filter_map(Key::read).collect()))
+        Ok(KeySet(keys.iter().filter_map(Key::read).map(Arc::new).collect()))
     }
 
     pub(super) fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Verifies the token's signature and returns its payload.
-    pub(in crate::sasl) fn verify(&self, token: &str) -> Result<Vec<u8>, VerifyError> {
+    pub(super) fn contains(&self, key: &Arc<Key>) -> bool {
+        self.0.contains(key)
+    }
+
+    /// Verifies the token's signature. Returns its payload and the key that signed it.
+    pub(in crate::sasl) fn verify(&self, token: &str) -> Result<(Vec<u8>, Arc<Key>), VerifyError> {
         let (signed, signature) = token.rsplit_once('.').ok_or(VerifyError::Malformed)?;
         let (header, payload) = signed.split_once('.').ok_or(VerifyError::Malformed)?;
         let header = decode_base64url(header).and_then(|json| serde_json::from_slice(&json).ok());
@@ -108,10 +114,9 @@ impl KeySet {
         if let (None, Some(id)) = (named.peek(), &kid) {
             return Err(VerifyError::UnknownKey(sanitize_for_log(id)));
         }
-        if !named.any(|key| key.verify_signature(&alg, signed.as_bytes(), &signature)) {
-            return Err(VerifyError::Signature);
-        }
-        decode_base64url(payload).ok_or(VerifyError::Malformed)
+        let key = named.find(|key| key.verify_signature(&alg, signed.as_bytes(), &signature));
+        let key = key.ok_or(VerifyError::Signature)?;
+        Ok((decode_base64url(payload).ok_or(VerifyError::Malformed)?, key.clone()))
     }
 }
 

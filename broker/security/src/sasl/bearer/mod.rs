@@ -9,6 +9,7 @@ mod key_source;
 mod keys;
 mod validator;
 
+pub(super) use keys::Key;
 #[cfg(test)]
 pub(super) use keys::{KeySet, VerifyError};
 pub(super) use validator::Validator;

@@ -8,6 +8,7 @@ use super::keys::VerifyError;
 use crate::Properties;
 use crate::sasl::endpoint::{Endpoint, Timeouts};
 use crate::sasl::jaas::Jaas;
+use crate::sasl::login::Verifier;
 use crate::sasl::mechanism::{check_class, parse_number_setting};
 use crate::sasl::{Login, Refusal, SaslError};
 
@@ -98,7 +99,7 @@ impl Validator {
         if token.len() > MAX_TOKEN_BYTES {
             return Err(refused(format!("the token is longer than {MAX_TOKEN_BYTES} bytes")));
         }
-        let payload = self.keys.current().verify(token).map_err(|unverified| {
+        let (payload, key) = self.keys.current().verify(token).map_err(|unverified| {
             // A token without a `kid` may also be signed with a new key.
             if matches!(unverified, VerifyError::UnknownKey(_) | VerifyError::Signature) {
                 self.keys.request_refresh();
@@ -107,7 +108,7 @@ impl Validator {
         })?;
         let claims: Value =
             serde_json::from_slice(&payload).map_err(|_| refused(VerifyError::Malformed.to_string()))?;
-        let checked = self.expected.check(&claims, now_ms);
+        let checked = self.expected.check(&claims, now_ms, Verifier::SigningKey(key));
         checked.map_err(|reason| match self.expected.user(&claims) {
             Some(user) => refused(reason).with_user(user),
             None => refused(reason),

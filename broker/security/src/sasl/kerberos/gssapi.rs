@@ -59,6 +59,7 @@ library! {
     gss_acquire_cred_from(&mut u32, Raw, u32, &OidSet, Usage, &Store, &mut Raw, Unused, Unused) -> u32;
     gss_init_sec_context(&mut u32, Raw, &mut Raw, Raw, &Oid, u32, u32, Unused, &Input, Unused, &mut Output, Unused, Unused) -> u32;
     gss_accept_sec_context(&mut u32, &mut Raw, Raw, &Input, Unused, &mut Raw, Unused, &mut Output, Unused, Unused, Unused) -> u32;
+    gss_inquire_context(&mut u32, Raw, Unused, &mut Raw, &mut u32, Unused, Unused, Unused, Unused) -> u32;
     gss_wrap(&mut u32, Raw, c_int, u32, &Input, Unused, &mut Output) -> u32;
     gss_unwrap(&mut u32, Raw, &Input, &mut Output, Unused, Unused) -> u32;
     gss_release_buffer(&mut u32, &mut Output) -> u32;
@@ -203,6 +204,17 @@ impl Context {
             )
         })?;
         Ok((Name(name), reply.to_vec()))
+    }
+
+    /// The server that an accepted ticket names, and the seconds for which the ticket stays acceptable.
+    pub(super) fn ticket(&mut self) -> Result<(Name, u32), GssError> {
+        let (mut name, mut seconds) = (Handle::new(library()?.gss_release_name), 0);
+        let (this, server) = (self.0.0, &mut name.0);
+        // SAFETY: the context is live, or null, which the library rejects.
+        call(|gss, minor| unsafe {
+            (gss.gss_inquire_context)(minor, this, None, server, &mut seconds, None, None, None, None)
+        })?;
+        Ok((Name(name), seconds))
     }
 
     pub(super) fn sign(&mut self, message: &[u8]) -> Result<Vec<u8>, GssError> {

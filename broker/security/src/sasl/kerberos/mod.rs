@@ -5,7 +5,8 @@
 //!
 //! An HTTP request has a single token: a 32-bit big-endian length, a signed `HTTP_PURPOSE` of that length, and a ticket.
 //! The signature proves that the sender has the session key. Otherwise, a ticket observed on `SASL_PLAINTEXT` would be a
-//! valid HTTP login on every broker that shares the service key but not the replay cache.
+//! valid HTTP login on every broker that shares the service key but not the replay cache. The token itself would be such a
+//! login too, so clients send it, and listeners accept it, only over TLS or loopback.
 //!
 //! GSSAPI is not a [`Mechanism`](super::Mechanism), because that enum cannot grow without breaking its users.
 

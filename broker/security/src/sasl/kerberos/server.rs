@@ -7,6 +7,7 @@ use super::{
     HTTP_PURPOSE, LOGIN_MODULE, MECHANISM, NO_SECURITY_LAYER, allows_no_security_layer, keytab_name, service_name,
 };
 use crate::sasl::jaas::{JAAS, Jaas};
+use crate::sasl::login::Verifier;
 use crate::sasl::{Login, Refusal, SaslError, Step};
 use crate::{Proof, Properties};
 
@@ -22,6 +23,7 @@ pub(in crate::sasl) struct Acceptor {
     principal: Option<String>,
     service: String,
     rules: Rules,
+    /// From `krb5.conf`. Without one, it is the realm of the key that accepts a ticket.
     default_realm: Option<String>,
 }
 
@@ -38,20 +40,19 @@ impl Acceptor {
         })?;
         let principal = jaas.options.get("principal").filter(|it| *it != "*");
         let in_default_realm = Name::principal("any").and_then(|it| it.canonical()).ok();
-        let with_realm = in_default_realm.as_deref().or(principal);
         let acceptor = Acceptor {
             keytab: keytab.to_owned(),
             principal: principal.map(str::to_owned),
             service: service_name(properties, &jaas)?.to_owned(),
             rules: Rules::new(properties)?,
-            default_realm: with_realm.and_then(|it| Some(it.rsplit_once('@')?.1.to_owned())),
+            default_realm: in_default_realm.as_deref().and_then(realm_of).map(str::to_owned),
         };
         acceptor.credential()?;
         Ok(acceptor)
     }
 
     /// Verifies a client's first token. Returns the reply too, which is empty without mutual authentication.
-    pub(in crate::sasl) fn accept(&self, token: &[u8]) -> Result<(KerberosServer, Vec<u8>), Refusal> {
+    pub(in crate::sasl) fn accept(&self, token: &[u8], now_ms: i64) -> Result<(KerberosServer, Vec<u8>), Refusal> {
         let credential = self.credential().map_err(|error| invalid(error.to_string()))?;
         let mut context = Context::new();
         let (client, reply) = context.accept(&credential, token)?;
@@ -59,28 +60,30 @@ impl Acceptor {
         if principal.starts_with(ANONYMOUS) {
             return Err(invalid("the ticket is anonymous"));
         }
-        let realm = self.default_realm.as_deref();
+        let (own, seconds) = context.ticket()?;
+        let own = own.canonical()?;
+        let realm = self.default_realm.as_deref().or(realm_of(&own));
         let user = self.rules.apply(&principal, realm).map_err(|why| {
             let reason = format!("{RULES} gives the principal no user name: {why}");
             let logged = format!("{reason}; the default realm is {}", realm.unwrap_or("not set"));
             Refusal::new(format!("Authentication failed: {reason}"), logged).with_user(&principal)
         })?;
+        let verifier = Verifier::Ticket(now_ms + 1000 * i64::from(seconds));
         let server = KerberosServer {
             context,
-            // As in Kafka, the session outlives the ticket.
-            login: Login::new(&user, Proof::Password, None),
+            login: Login::new(&user, Proof::Password, None, verifier),
             has_offered_layer: false,
         };
         Ok((server, reply))
     }
 
     /// Verifies the token of an HTTP request.
-    pub(in crate::sasl) fn accept_http(&self, token: &[u8]) -> Result<Login, Refusal> {
+    pub(in crate::sasl) fn accept_http(&self, token: &[u8], now_ms: i64) -> Result<Login, Refusal> {
         let unsigned = || invalid("the token is not signed for HTTP: SPNEGO and bare tickets are not supported");
         let (length, rest) = token.split_first_chunk::<4>().ok_or_else(unsigned)?;
         let length = u32::from_be_bytes(*length) as usize;
         let (signed, ticket) = rest.split_at_checked(length).ok_or_else(unsigned)?;
-        let (mut server, _) = self.accept(ticket)?;
+        let (mut server, _) = self.accept(ticket, now_ms)?;
         if server.context.verify(signed)? != HTTP_PURPOSE {
             return Err(unsigned());
         }
@@ -133,6 +136,10 @@ impl From<GssError> for Refusal {
         refusal.told.extend(error.cause().map(|cause| format!(": {cause}")));
         refusal
     }
+}
+
+fn realm_of(principal: &str) -> Option<&str> {
+    principal.rsplit_once('@').map(|(_, realm)| realm)
 }
 
 fn invalid(reason: impl Into<String>) -> Refusal {

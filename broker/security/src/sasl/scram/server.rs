@@ -6,6 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use super::messages::{ClientFinal, ClientFirst};
 use super::{Credential, Hash, USUAL_ITERATIONS};
 use crate::Proof;
+use crate::sasl::login::Verifier;
 use crate::sasl::{Credentials, Login, Mechanism, Refusal, Step, same_secret};
 
 /// The GS2 header without an authorization id.
@@ -102,10 +103,13 @@ impl ScramServer {
             let password = token.as_ref().map(|token| token.password()).unwrap_or_default();
             let credential = Credential::new(self.hash, &password, &decoy.salt, USUAL_ITERATIONS);
             let token = token.ok_or("unknown delegation token");
-            return (credential, token.and_then(|token| token.login(now_ms)));
+            return (credential, token.and_then(|token| token.login(&self.user, now_ms)));
         }
         match stored.scram(&self.user, self.hash) {
-            Some(credential) => (credential, Ok(Login::new(&self.user, Proof::Password, None))),
+            Some(credential) => {
+                let verifier = Verifier::Stored(self.hash, credential.stored_key.clone());
+                (credential, Ok(Login::new(&self.user, Proof::Password, None, verifier)))
+            }
             None => (
                 decoy,
                 Err("unknown user, or the user has no credential for this mechanism"),

@@ -77,7 +77,7 @@ fn verifies_published_jws_test_vectors() {
     };
     assert_eq!((tokens("good").count(), tokens("refused").count()), (4, 2));
     for (from, token) in tokens("good") {
-        let payload = String::from_utf8(keys.verify(token).expect(from)).unwrap();
+        let payload = String::from_utf8(keys.verify(token).expect(from).0).unwrap();
         assert!(payload.contains("Frodo") || payload.contains("\"joe\""), "{from}");
         let changed = token.replacen(".", ".AAAA", 1);
         assert_eq!(keys.verify(&changed), Err(VerifyError::Signature), "{from}");
@@ -121,7 +121,10 @@ fn validates_issuer_audience_lifetime_and_subject() {
         (json!({"exp": NOW - 29}), NOW + 1),
     ] {
         let login = server.check_bearer(&signer.token(changes), NOW_MS);
-        assert_eq!(login, Ok(Login::new("alice", Proof::Bearer, Some(until * 1000))));
+        assert_eq!(
+            login.map(summary),
+            Ok(("alice".into(), Proof::Bearer, Some(until * 1000)))
+        );
     }
     for (changes, reason) in [
         (json!({"iss": "them"}), "issuer"),

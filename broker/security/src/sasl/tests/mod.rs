@@ -4,6 +4,7 @@ mod bearer;
 mod jaas_file;
 mod passwords;
 mod provider;
+mod revocation;
 mod scram;
 mod settings;
 
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::*;
-use crate::Properties;
+use crate::{Proof, Properties};
 
 const NOW_MS: i64 = 1_800_000_000_000;
 
@@ -98,6 +99,10 @@ async fn log_in(client: &Client, server: &Server) -> Result<Login, Refusal> {
             }
         }
     }
+}
+
+fn summary(login: Login) -> (String, Proof, Option<i64>) {
+    (login.identity.principal.name, login.identity.proof, login.expires_ms)
 }
 
 /// Runs a single-message exchange and returns the authenticated user.

@@ -46,8 +46,11 @@ fn client_and_server_match_rfc_7677_example() {
     let stored = rfc_store();
     let (server, challenge) = ScramServer::new(&stored, Hash::Sha256, FIRST, SERVER_NONCE).unwrap();
     assert_eq!(challenge, CHALLENGE);
-    let (reply, login) = (SIGNATURE.to_vec(), Login::new("user", Proof::Password, None));
-    assert_eq!(server.finish(&stored, PROOF, NOW_MS), Ok(Step::Done { reply, login }));
+    let Ok(Step::Done { reply, login }) = server.finish(&stored, PROOF, NOW_MS) else {
+        panic!("the proof is rejected");
+    };
+    assert_eq!(reply, SIGNATURE);
+    assert_eq!(summary(login), ("user".into(), Proof::Password, None));
 
     let (mut client, first) = rfc_client();
     assert_eq!(first, FIRST);
@@ -168,7 +171,7 @@ async fn unknown_user_and_wrong_password_get_same_error() {
     for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN"] {
         let server = server(mechanism, &stored);
         let login = log_in(&client(mechanism, "a,b=ü", "sécret"), &server).await;
-        assert_eq!(login, Ok(Login::new("a,b=ü", Proof::Password, None)));
+        assert_eq!(login.map(summary), Ok(("a,b=ü".into(), Proof::Password, None)));
         let wrong = log_in(&client(mechanism, "a,b=ü", "secret"), &server)
             .await
             .unwrap_err();
@@ -212,9 +215,9 @@ async fn a_delegation_token_logs_in_as_its_owner_until_it_expires() {
         );
         Client::new(&properties(&[("sasl.jaas.config", &jaas)])).unwrap()
     };
-    let owner = Ok(Login::new("alice", Proof::DelegationToken, Some(NOW_MS)));
-    assert_eq!(log_in(&with("good", &good), &server).await, owner);
-    assert_eq!(server.check_password("good", &good, NOW_MS), owner);
+    let owner = Ok(("alice".to_owned(), Proof::DelegationToken, Some(NOW_MS)));
+    assert_eq!(log_in(&with("good", &good), &server).await.map(summary), owner);
+    assert_eq!(server.check_password("good", &good, NOW_MS).map(summary), owner);
     for (id, password) in [("old", &old), ("good", &old), ("none", &good)] {
         assert!(log_in(&with(id, password), &server).await.is_err(), "{id}");
         assert!(server.check_password(id, password, NOW_MS).is_err(), "{id}");
