@@ -129,8 +129,8 @@ def other_tables(broker: Broker) -> str:
     read = ProtobufDeserializer(_class("shop.Order"), None, _client(broker))
     row = orders.row("GET", "1")
     assert (row["counts"], row["at"]) == ({"tea": -2}, "1970-01-01T00:01:00.000000000Z"), row
-    assert '"@type"' in orders.refusal("2", row)
-    orders.row("PUT", "2", row | {"@type": "shop.Order"})
+    assert '"@type"' in orders.refusal("2", {name: value for name, value in row.items() if name != "@type"})
+    orders.row("PUT", "2", row)
     orders.row("PATCH", "1", {"user": {"name": "Bo"}})
     assert read(orders.consumed("2"), of) == _order() and read(orders.consumed("1"), of).user.name == "Bo"
     assert orders.keys(where="user.name = 'Ana'") == ["2"]

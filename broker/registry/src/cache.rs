@@ -1,4 +1,5 @@
-//! This node's cache of the registry. It catches up with the topic only when a caller needs current data.
+//! This node's cache of the registry. It catches up with the topic when a caller needs current data, and continuously
+//! once a table has used it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -12,6 +13,7 @@ use super::{RETRY_BACKOFF, RETRY_TIMEOUT, Registry, store_error};
 
 const LOG_TARGET: &str = "broker::registry::known";
 
+const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 /// A snapshot of the registry.
@@ -61,6 +63,22 @@ impl Registry {
                 this.is_refreshing.store(false, Relaxed);
             });
         }
+    }
+
+    /// Starts to follow the topic, because a new version changes rows whose own schemas are cached.
+    pub(super) fn keep_cache_fresh(self: &Arc<Self>) {
+        if self.is_following.load(Relaxed) || self.is_following.swap(true, Relaxed) {
+            return;
+        }
+        let registry = Arc::downgrade(self);
+        self.runtime.spawn(async move {
+            while let Some(this) = registry.upgrade() {
+                // A failure is reported to the readers that need the missing schemas.
+                let _ = this.refresh().await;
+                drop(this);
+                sleep(FOLLOW_INTERVAL).await;
+            }
+        });
     }
 
     /// Marks the cache as stale after this node has written to the topic.

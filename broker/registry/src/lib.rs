@@ -20,7 +20,7 @@ mod values;
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -67,6 +67,8 @@ pub struct Registry {
     is_failing: AtomicBool,
     /// A background refresh is running.
     is_refreshing: AtomicBool,
+    /// The cache is refreshed periodically.
+    is_following: AtomicBool,
     /// The last refresh on behalf of a table row failed or timed out.
     row_refresh_failed: AtomicBool,
     /// Serializes this node's writes, which would otherwise only conflict with each other.
@@ -97,6 +99,7 @@ impl Registry {
             refresh_lock: Mutex::default(),
             is_failing: AtomicBool::new(false),
             is_refreshing: AtomicBool::new(false),
+            is_following: AtomicBool::new(false),
             row_refresh_failed: AtomicBool::new(false),
             write_lock: Mutex::default(),
             request_permits: Arc::new(Semaphore::new(REQUEST_THREADS)),
@@ -131,7 +134,14 @@ impl Registry {
         }
         // Spawned so that the write completes and is audited even if the client disconnects.
         let runtime = self.runtime.clone();
-        let task = runtime.spawn(async move { self.commit_change(&request, &authorizer, cache, decision).await });
+        let task = runtime.spawn(async move {
+            let answer = self.commit_change(&request, &authorizer, cache, decision).await?;
+            if self.is_following.load(Relaxed) {
+                // The client's next read of a row on this node must see the change.
+                let _ = self.refresh().await;
+            }
+            Ok::<_, ApiError>(answer)
+        });
         task.await.map_err(store_error)?
     }
 
@@ -224,7 +234,24 @@ impl Registry {
             true => decide(&request, &state, &this.parsed_schemas, &*authorizer),
             false => decide_before_upgrade(&request, &state, &this.parsed_schemas, &*authorizer, NEEDS_LEVEL_2),
         };
-        self.run_blocking(&self.request_permits, work).await?
+        let decision = self.run_blocking(&self.request_permits, work).await??;
+        self.check_unused(request, &decision)?;
+        Ok(decision)
+    }
+
+    /// Rejects the permanent deletion of a table's schemas, without which its rows cannot be read.
+    fn check_unused(&self, request: &Request, decision: &Decision) -> Result<(), ApiError> {
+        let deletion =
+            (decision.change.as_ref()).filter(|it| matches!(it.what, "DeleteSubject" | "DeleteSchemaVersion"));
+        let topic = deletion.and_then(|it| it.subject.as_ref()?.strip_suffix("-value"));
+        let topic = topic.filter(|_| request.query_flag("permanent") && !request.query_flag("force"));
+        match topic.filter(|topic| tables::Layout::of(&self.topic.node.image(), topic).by_schema) {
+            Some(topic) => Err(Code::IsReferenced.because(format!(
+                "Rows of the table {topic} may have this schema, and would become unreadable: delete the table first, or add \
+                 force=true if no row has it"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Acquires a permit, then runs `work` on a blocking thread.

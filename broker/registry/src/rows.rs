@@ -1,5 +1,5 @@
-//! Rows of tables with `kv.value=schema`. A row is decoded with the schema whose id it carries, and encoded with the
-//! latest schema of the topic's subject.
+//! Rows of tables with `kv.value=schema`. A row is decoded with the schema whose id it carries, resolved against the
+//! latest schema of the topic's subject, and encoded with that one.
 //!
 //! Invariant: a missing schema, or a mismatch with the latest schema, is reported only after the cache has caught up
 //! with all earlier registrations.
@@ -28,9 +28,14 @@ const SCHEMA_NOT_CACHED: &str =
     "its schema is not known on this node: try again, or read the row over HTTP for details";
 
 impl Schemas for Registry {
-    fn row_at_once(self: Arc<Self>, value: &[u8]) -> Option<Bytes> {
+    fn latest_id(self: Arc<Self>, topic: &str) -> Option<i32> {
+        self.keep_cache_fresh();
+        self.cache.load().state.latest_id(&value_subject_name(topic))
+    }
+
+    fn row_at_once(self: Arc<Self>, reader: Option<i32>, value: &[u8]) -> Option<Bytes> {
         let cache = self.cache.load();
-        let row = Values::briefly(&cache.state, &self.parsed_schemas).row_of(value);
+        let row = Values::briefly(&cache.state, &self.parsed_schemas).resolved_row_of(reader, value);
         if matches!(row, Err(ValueError::Unknown { .. })) {
             // Starts a background refresh for later rows, at most once a second.
             self.is_cache_usable(&cache);
@@ -38,11 +43,17 @@ impl Schemas for Registry {
         row.ok().map(Bytes::from)
     }
 
-    fn row(self: Arc<Self>, value: &[u8]) -> Result<Bytes, SchemaError> {
-        let decode = |cache: &RegistryCache| Values::new(&cache.state, &self.parsed_schemas, value.len()).row_of(value);
-        let cache = self.cache.load_full();
-        // A schema id never changes its meaning, so a stale cache is usable during the refresh.
-        self.is_cache_usable(&cache);
+    fn row(self: Arc<Self>, topic: &str, value: &[u8]) -> Result<Bytes, SchemaError> {
+        self.keep_cache_fresh();
+        let decode = |cache: &RegistryCache| {
+            let reader = cache.state.latest_id(&value_subject_name(topic));
+            Values::new(&cache.state, &self.parsed_schemas, value.len()).resolved_row_of(reader, value)
+        };
+        let mut cache = self.cache.load_full();
+        if !self.is_cache_usable(&cache) {
+            // While the registry is unavailable, rows keep the latest schema that this node knows.
+            cache = self.refresh_blocking().unwrap_or(cache);
+        }
         let row = match decode(&cache) {
             Err(ValueError::Unknown { .. }) => decode(&*self.refresh_blocking().map_err(SchemaError::Away)?),
             row => row,
@@ -76,8 +87,14 @@ impl Schemas for Registry {
         topic: Arc<str>,
         row: Bytes,
         before: Option<Bytes>,
+        is_update: bool,
     ) -> Pin<Box<dyn Future<Output = model::Result<Bytes>> + Send>> {
-        Box::pin(self.encode_row(RowToEncode { topic, row, before }))
+        Box::pin(self.encode_row(RowToEncode {
+            topic,
+            row,
+            before,
+            is_update,
+        }))
     }
 }
 
@@ -87,11 +104,17 @@ struct RowToEncode {
     topic: Arc<str>,
     row: Bytes,
     before: Option<Bytes>,
+    is_update: bool,
 }
 
 impl RowToEncode {
     fn encode(&self, values: Values<'_>) -> Result<Vec<u8>, ValueError> {
-        values.value_of(&value_subject_name(&self.topic), &self.row, self.before.as_deref())
+        values.encode(
+            &value_subject_name(&self.topic),
+            &self.row,
+            self.before.as_deref(),
+            self.is_update,
+        )
     }
 
     fn bytes(&self) -> usize {

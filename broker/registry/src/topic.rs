@@ -74,7 +74,7 @@ impl From<ClientError> for TopicError {
 }
 
 pub(super) struct Topic {
-    node: Arc<Node>,
+    pub(super) node: Arc<Node>,
     pub(super) internal_client: Arc<InternalClient>,
     /// The replication factor at creation, capped by the number of brokers.
     replicas: i16,

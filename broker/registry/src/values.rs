@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use schemas::framed;
-use schemas::registry::{ValueError, Values};
+use schemas::registry::{State, ValueError, Values};
 use tables::{ValueCheck, Write};
 use tokio::time::{Instant, timeout};
 
@@ -77,10 +77,30 @@ impl Registry {
     /// Renders a value as single-line JSON. Returns `None` if it is not in the registry's wire format, and an error if
     /// its schema is unknown or does not match. The caller must have authorized reading the record.
     pub async fn json_of(self: &Arc<Self>, value: &[u8]) -> Option<Result<String, String>> {
+        self.render(None, value).await
+    }
+
+    /// Like [`Registry::json_of`], as a consumer of `topic` with its latest schema sees the value.
+    pub async fn resolved_json_of(self: &Arc<Self>, topic: &str, value: &[u8]) -> Option<Result<String, String>> {
+        self.render(Some(value_subject_name(topic)), value).await
+    }
+
+    async fn render(self: &Arc<Self>, subject: Option<String>, value: &[u8]) -> Option<Result<String, String>> {
+        let render = move |state: &State, mut values: Values<'_>, value: &[u8]| match &subject {
+            Some(subject) => values.resolved_json_of(state.latest_id(subject), value),
+            None => values.json_of(value),
+        };
+        let inline = |state: &State| {
+            render(
+                state,
+                Values::in_passing(state, &self.parsed_schemas, value.len()),
+                value,
+            )
+        };
         let (id, _) = framed(value)?;
         let mut cache = self.cache.load_full();
         let is_current = self.is_cache_usable(&cache);
-        let mut json = Values::in_passing(&cache.state, &self.parsed_schemas, value.len()).json_of(value);
+        let mut json = inline(&cache.state);
         let is_missed = matches!(json, Err(ValueError::Unknown { .. })) && self.missing_ids.lock().should_refresh(id);
         if is_missed || !is_current || self.topic.id() != cache.position.map(|position| position.topic) {
             cache = match self.refresh_with_timeout().await {
@@ -88,11 +108,17 @@ impl Registry {
                 Err(reason) if matches!(json, Err(ValueError::Unknown { .. })) => return Some(Err(reason)),
                 Err(_) => cache,
             };
-            json = Values::in_passing(&cache.state, &self.parsed_schemas, value.len()).json_of(value);
+            json = inline(&cache.state);
         }
         if json == Err(ValueError::TakesLonger) {
             let (this, value) = (self.clone(), value.to_vec());
-            let show = move || Values::new(&cache.state, &this.parsed_schemas, value.len()).json_of(&value);
+            let show = move || {
+                render(
+                    &cache.state,
+                    Values::new(&cache.state, &this.parsed_schemas, value.len()),
+                    &value,
+                )
+            };
             json = match self.run_blocking(&self.value_permits, show).await {
                 Ok(json) => json,
                 Err(error) => return Some(Err(error.message)),

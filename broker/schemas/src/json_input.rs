@@ -7,11 +7,15 @@ use base64::prelude::BASE64_STANDARD;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
+use crate::calendar::parse_timestamp;
 use crate::validation_error::{Result, invalid_json, mismatch, truncate_for_error};
 use crate::{ValidationError, WorkBudget};
 
 /// Budget cost of storing one object member or array element.
 const ELEMENT_COST: u64 = 8;
+
+/// An exponent adds at most this many zeros to an integer.
+const MAX_ZEROS: usize = 1000;
 
 /// The text of a JSON value.
 #[derive(Debug, Clone, Copy)]
@@ -71,23 +75,28 @@ impl<'j> JsonInput<'j> {
 
     /// Also accepts forms such as `7.0` and `1e3`.
     pub(crate) fn integer<N: TryFrom<i128>>(self) -> Result<N> {
-        let number = self.scaled_integer(0).and_then(|number| N::try_from(number).ok());
+        let number = self
+            .scaled_integer(0)
+            .and_then(|digits| N::try_from(digits.parse::<i128>().ok()?).ok());
         number.ok_or_else(|| self.type_mismatch(&format!("an integer of type {}", std::any::type_name::<N>())))
     }
 
-    /// Returns the number multiplied by 10^`scale`, if the result is an integer.
-    pub(crate) fn scaled_integer(self, scale: usize) -> Option<i128> {
+    /// Returns the sign and digits of the number multiplied by 10^`scale`, if the result is an integer.
+    pub(crate) fn scaled_integer(self, scale: usize) -> Option<String> {
+        if !self.0.starts_with(|first: char| first == '-' || first.is_ascii_digit()) {
+            return None;
+        }
         let (digits, power) = self.0.split_once(['e', 'E']).unwrap_or((self.0, "0"));
         let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
         let digits = [whole, fraction].concat();
         let kept = digits.trim_end_matches('0');
         if matches!(kept, "" | "-") {
-            return Some(0);
+            return Some("0".to_owned());
         }
         let zeros = (digits.len() - kept.len()) as i64;
         let power = i64::from(power.parse::<i32>().ok()?) + scale as i64 + zeros - fraction.len() as i64;
-        let factor = 10i128.checked_pow(u32::try_from(power).ok()?)?;
-        kept.parse::<i128>().ok()?.checked_mul(factor)
+        let zeros = usize::try_from(power).ok().filter(|zeros| *zeros <= MAX_ZEROS)?;
+        Some(kept.to_owned() + &"0".repeat(zeros))
     }
 
     /// NaN and the infinities are given as strings.
@@ -115,9 +124,8 @@ impl<'j> JsonInput<'j> {
 
     /// Parses a timestamp into nanoseconds since the Unix epoch.
     pub(crate) fn timestamp_nanos(self) -> Result<i128> {
-        let at = self.text().ok().and_then(|text| text.parse::<jiff::Timestamp>().ok());
-        at.map(|at| at.as_nanosecond())
-            .ok_or_else(|| self.type_mismatch("a time such as 2030-01-31T12:00:00Z"))
+        let at = self.text().ok().and_then(|text| parse_timestamp(&text));
+        at.ok_or_else(|| self.type_mismatch("a time such as 2030-01-31T12:00:00Z"))
     }
 
     pub(crate) fn type_mismatch(self, wanted: &str) -> ValidationError {
@@ -131,5 +139,5 @@ impl<'j> JsonInput<'j> {
 
 /// The error for a JSON member that has no field in the schema and would be lost.
 pub(crate) fn no_such_field(name: &str) -> ValidationError {
-    mismatch("the schema has no such field").in_field(name)
+    mismatch("the schema has no such field; omit it, or set it to null in a merge").in_field(name)
 }

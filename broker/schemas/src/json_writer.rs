@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
 use crate::ValidationError;
+use crate::calendar::format_timestamp;
 use crate::validation_error::Result;
 
 /// Maximum size of one value's JSON.
@@ -29,12 +30,8 @@ impl JsonWriter {
     }
 
     /// Formats a timestamp. `unit` is its precision in nanoseconds.
-    pub(crate) fn format_time(&self, at: jiff::Timestamp, unit: i128) -> String {
-        let digits = 9 - unit.ilog10() as usize;
-        match self.1 {
-            true => format!("{at:.digits$}"),
-            false => at.to_string(),
-        }
+    pub(crate) fn format_time(&self, nanoseconds: i128, unit: i128) -> String {
+        format_timestamp(nanoseconds, self.1.then(|| 9 - unit.ilog10() as usize))
     }
 
     pub(crate) fn is_enabled(&self) -> bool {
@@ -106,11 +103,4 @@ impl JsonWriter {
 /// Returns `text` as a JSON string literal.
 pub(crate) fn quoted(text: &str) -> String {
     serde_json::to_string(text).expect("a string can be serialized")
-}
-
-/// Converts nanoseconds since the Unix epoch. Returns `None` if the year has more than four digits.
-pub(crate) fn timestamp_from_nanos(nanoseconds: i128) -> Option<jiff::Timestamp> {
-    const BILLION: i128 = 1_000_000_000;
-    let seconds = i64::try_from(nanoseconds / BILLION).ok()?;
-    jiff::Timestamp::new(seconds, (nanoseconds % BILLION) as i32).ok()
 }

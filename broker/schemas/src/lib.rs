@@ -9,6 +9,7 @@
 #![forbid(unsafe_code)]
 
 mod avro;
+mod calendar;
 mod connect;
 mod json;
 mod json_input;
@@ -16,6 +17,8 @@ mod json_tree;
 mod json_writer;
 mod proto;
 pub mod registry;
+#[cfg(test)]
+mod round_trips;
 mod schema;
 mod validation_error;
 mod wire;

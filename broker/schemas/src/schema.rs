@@ -153,7 +153,7 @@ impl Schema {
     /// Validates a payload against the schema.
     pub fn check(&self, payload: &[u8], budget: &mut WorkBudget) -> Result<(), ValidationError> {
         match &self.inner {
-            ParsedSchema::Avro(avro) => avro.read(payload, budget, &mut JsonWriter::disabled()),
+            ParsedSchema::Avro(avro) => avro.read(payload, None, budget, &mut JsonWriter::disabled()),
             ParsedSchema::Json(json) => json.check(payload, budget),
             ParsedSchema::Protobuf(proto) => proto.check(payload, budget),
         }
@@ -166,9 +166,34 @@ impl Schema {
 
     /// Decodes a payload to a table row: a JSON object whose timestamps sort correctly as strings.
     pub fn to_row(&self, payload: &[u8], budget: &mut WorkBudget) -> Result<String, ValidationError> {
-        let row = Some(self.decode(payload, budget, JsonWriter::with_sortable_timestamps())?)
-            .filter(|json| json.starts_with('{'));
-        row.ok_or_else(|| mismatch("the value has no fields: a row must be a record, a message or an object"))
+        require_object(self.decode(payload, budget, JsonWriter::with_sortable_timestamps())?)
+    }
+
+    /// Decodes a payload as a consumer with the schema `reader` sees it, keeping the fields that only this schema has.
+    /// A row also says what is needed to encode it again.
+    pub(crate) fn resolve(
+        &self,
+        payload: &[u8],
+        reader: &Schema,
+        is_row: bool,
+        budget: &mut WorkBudget,
+    ) -> Result<String, ValidationError> {
+        let mut out = match is_row {
+            true => JsonWriter::with_sortable_timestamps(),
+            false => JsonWriter::enabled(),
+        };
+        let json = match (&self.inner, &reader.inner) {
+            (ParsedSchema::Avro(writer), ParsedSchema::Avro(reader)) if !std::ptr::eq(writer, reader) => {
+                writer.read(payload, Some(reader), budget, &mut out)?;
+                out.finish()
+            }
+            (ParsedSchema::Protobuf(writer), ParsedSchema::Protobuf(reader)) => {
+                writer.resolve(payload, reader, is_row, budget)?
+            }
+            (ParsedSchema::Protobuf(writer), _) => writer.resolve(payload, writer, is_row, budget)?,
+            _ => self.decode(payload, budget, out)?,
+        };
+        if is_row { require_object(json) } else { Ok(json) }
     }
 
     /// Decodes a payload as Connect's `JsonConverter` writes it: `{"schema":…,"payload":…}`.
@@ -194,22 +219,40 @@ impl Schema {
         }
     }
 
-    /// Encodes a row; the inverse of [`Schema::to_row`]. `previous` is the payload that it updates, with its schema.
+    /// Encodes a row; the inverse of [`Schema::to_row`]. `previous` is the valid payload that it updates, with its
+    /// schema. What the update leaves unchanged keeps its bytes.
     pub fn payload_of(
         &self,
         row: &[u8],
         previous: Option<(&Schema, &[u8])>,
         budget: &mut WorkBudget,
     ) -> Result<Vec<u8>, ValidationError> {
+        self.encode(row, previous, true, budget)
+    }
+
+    /// Unless `is_update`, a changed row replaces `previous` with its unknown fields.
+    pub(crate) fn encode(
+        &self,
+        row: &[u8],
+        previous: Option<(&Schema, &[u8])>,
+        is_update: bool,
+        budget: &mut WorkBudget,
+    ) -> Result<Vec<u8>, ValidationError> {
         let payload = match &self.inner {
-            ParsedSchema::Avro(avro) => avro.write(JsonInput::parse(row, budget)?, budget)?,
+            ParsedSchema::Avro(avro) => {
+                let previous = previous.and_then(|(schema, payload)| match &schema.inner {
+                    ParsedSchema::Avro(avro) => Some((avro, payload)),
+                    ParsedSchema::Json(_) | ParsedSchema::Protobuf(_) => None,
+                });
+                avro.write(JsonInput::parse(row, budget)?, previous, budget)?
+            }
             ParsedSchema::Json(_) => Json::to_json(row, budget)?.into_bytes(),
             ParsedSchema::Protobuf(proto) => {
                 let previous = previous.and_then(|(schema, payload)| match &schema.inner {
                     ParsedSchema::Protobuf(proto) => Some((proto, payload)),
                     ParsedSchema::Avro(_) | ParsedSchema::Json(_) => None,
                 });
-                proto.write(JsonInput::parse(row, budget)?, previous, budget)?
+                proto.write(JsonInput::parse(row, budget)?, previous, is_update, budget)?
             }
         };
         // Never return a payload that a reader would reject.
@@ -220,7 +263,7 @@ impl Schema {
 
     fn decode(&self, payload: &[u8], budget: &mut WorkBudget, mut out: JsonWriter) -> Result<String, ValidationError> {
         match &self.inner {
-            ParsedSchema::Avro(avro) => avro.read(payload, budget, &mut out)?,
+            ParsedSchema::Avro(avro) => avro.read(payload, None, budget, &mut out)?,
             ParsedSchema::Json(_) => return Json::to_json(payload, budget),
             ParsedSchema::Protobuf(proto) => proto.write_json(payload, budget, &mut out)?,
         }
@@ -315,6 +358,11 @@ impl Schema {
         };
         source_bytes * MEMORY_PER_SOURCE_BYTE + extra
     }
+}
+
+fn require_object(json: String) -> Result<String, ValidationError> {
+    let row = Some(json).filter(|json| json.starts_with('{'));
+    row.ok_or_else(|| mismatch("the value has no fields: a row must be a record, a message or an object"))
 }
 
 impl fmt::Debug for Schema {

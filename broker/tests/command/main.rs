@@ -36,6 +36,7 @@ mod remote_repair;
 mod remote_restore;
 mod remote_status;
 mod restored;
+mod schema_rows;
 mod secured;
 mod serve;
 #[path = "../../../kv-layer/weir/tests/shared/mod.rs"]

@@ -39,6 +39,8 @@ pub(crate) enum Request {
     EndRows(PartitionId, Option<Blob>),
     /// To a leader: read a row.
     Get(PartitionId, Blob),
+    /// To a leader: read a row's value without decoding it.
+    StoredValue(PartitionId, Blob),
     /// To a leader: check whether these unique values are taken or about to be.
     Values(PartitionId, ValueQuery),
     /// To a leader: return the outcomes of earlier attempts of these writes.
@@ -86,6 +88,7 @@ pub(crate) enum Response {
     At(Option<i64>),
     Epoch(i32),
     Row(Option<FoundRow>),
+    StoredValue(Option<Blob>),
     Values(ValueStatus),
     Earlier(Vec<Option<EarlierAttempt>>),
     Survey(DuplicateScanReply),

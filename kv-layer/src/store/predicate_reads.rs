@@ -49,7 +49,7 @@ impl PredicateReads {
 
     /// Whether this record matches one of the queries but was not in its result.
     pub(crate) fn is_phantom(&self, offset: i64, key: &Bytes, value: &[u8]) -> bool {
-        let json = self.codec.as_ref().map(|it| it.try_decode(value));
+        let json = self.codec.as_ref().map(|it| it.try_decode(it.latest_id(), value));
         let value = json.as_ref().map_or(Some(value), |json| json.as_deref());
         self.list
             .iter()

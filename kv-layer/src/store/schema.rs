@@ -1,5 +1,7 @@
 //! Tables with `kv.value=schema`: the log holds values in the schema registry's wire format, and clients of the table see JSON.
 //!
+//! A row is shown as the topic's latest schema reads it, so an index holds for one such schema and is rebuilt for the next.
+//!
 //! Invariant: a table's state does not depend on when a schema becomes known. The first bytes of a value decide whether it is a row. A
 //! reader waits for the schema. Code that cannot wait falls back safely: an index files the row where every query looks, and a
 //! transaction that has run a query is retried.
@@ -22,11 +24,15 @@ const SCHEMA_HEADER_BYTES: usize = 5;
 
 /// Encodes and decodes values by their schemas. Implemented by the broker.
 pub trait Schemas {
-    /// Decodes a value to a JSON object, if that is quick and needs no waiting.
-    fn row_at_once(self: Arc<Self>, value: &[u8]) -> Option<Bytes>;
+    /// The id of a topic's latest schema that this node knows.
+    fn latest_id(self: Arc<Self>, topic: &str) -> Option<i32>;
 
-    /// Decodes a value to a JSON object. May block to fetch a schema that was just registered on any node.
-    fn row(self: Arc<Self>, value: &[u8]) -> Result<Bytes, SchemaError>;
+    /// Decodes a value to a JSON object as the schema `reader` reads it, if that is quick and needs no waiting.
+    fn row_at_once(self: Arc<Self>, reader: Option<i32>, value: &[u8]) -> Option<Bytes>;
+
+    /// Decodes a value to a JSON object as the topic's latest schema reads it. May block to fetch a schema that was just
+    /// registered on any node.
+    fn row(self: Arc<Self>, topic: &str, value: &[u8]) -> Result<Bytes, SchemaError>;
 
     /// Waits, with a timeout, until this node knows all schemas that are registered so far.
     fn know_all(self: Arc<Self>);
@@ -43,12 +49,14 @@ pub trait Schemas {
         None
     }
 
-    /// Encodes a JSON object with the topic's latest schema. For an update, `before` is the previous value.
+    /// Encodes a JSON object with the topic's latest schema. `before` is the stored value, and `is_update` says that
+    /// the row was derived from it.
     fn value(
         self: Arc<Self>,
         topic: Arc<str>,
         row: Bytes,
         before: Option<Bytes>,
+        is_update: bool,
     ) -> Pin<Box<dyn Future<Output = Result<Bytes>> + Send>>;
 }
 
@@ -76,12 +84,16 @@ pub(crate) fn has_schema_header(value: &[u8]) -> bool {
 }
 
 impl SchemaCodec {
-    pub(crate) fn try_decode(&self, value: &[u8]) -> Option<Bytes> {
-        self.registry.get()?.clone().row_at_once(value)
+    pub(crate) fn latest_id(&self) -> Option<i32> {
+        self.registry.get()?.clone().latest_id(&self.topic)
+    }
+
+    pub(crate) fn try_decode(&self, reader: Option<i32>, value: &[u8]) -> Option<Bytes> {
+        self.registry.get()?.clone().row_at_once(reader, value)
     }
 
     pub(crate) fn decode(&self, value: &[u8]) -> Result<Result<Bytes, SchemaError>> {
-        Ok(self.require_registry()?.row(value))
+        Ok(self.require_registry()?.row(&self.topic, value))
     }
 
     /// The client's error for a row that cannot be decoded.
@@ -116,8 +128,11 @@ impl SchemaCodec {
     }
 
     /// Encodes a JSON row for the log.
-    pub(crate) async fn encode(&self, key: &[u8], row: Bytes, before: Option<Bytes>) -> Result<Bytes> {
-        let written = self.require_registry()?.value(self.topic.clone(), row, before).await;
+    pub(crate) async fn encode(&self, key: &[u8], row: Bytes, before: Option<Bytes>, is_update: bool) -> Result<Bytes> {
+        let written = self
+            .require_registry()?
+            .value(self.topic.clone(), row, before, is_update)
+            .await;
         written.map_err(|error| with_row_key(key, error))
     }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use model::{Error, Result};
 
 use super::Table;
-use crate::store::{Row, SchemaCodec, Write, has_schema_header};
+use crate::store::{OnlyIf, Row, SchemaCodec, Write, has_schema_header};
 
 impl Table {
     /// The codec, if the table has `kv.value=schema`.
@@ -41,9 +41,24 @@ impl Table {
             && let Some(row) = write.value.clone()
         {
             let key = self.layout.keys.shown(write.key.clone());
-            write.value = Some(Box::pin(codec.encode(&key, row, None)).await?);
+            let (before, is_update) = (self.stored_value(&write.key)?, matches!(write.only_if, OnlyIf::At(_)));
+            write.value = Some(Box::pin(codec.encode(&key, row, before, is_update)).await?);
         }
         Ok(())
+    }
+
+    /// The newest value of a stored key, not decoded. A write takes from it what JSON does not say, such as the branch
+    /// of a union.
+    pub(crate) fn stored_value(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        let hash = self.keydir.hash(key);
+        let pending = self.pending.lock().newest(hash).map(|pending| pending.value.clone());
+        match pending {
+            Some(value) => Ok(value),
+            None => {
+                self.apply_committed()?;
+                Ok(self.stored_row(hash)?.map(|row| row.value))
+            }
+        }
     }
 
     /// Like [`Table::encode`] for a row that was read as `old`. An unchanged value keeps its stored bytes.
@@ -52,18 +67,13 @@ impl Table {
             return Ok(());
         };
         // If this is not the version that was read, the write's precondition fails later.
-        let hash = self.keydir.hash(&write.key);
-        let pending = self.pending.lock().newest(hash).map(|pending| pending.value.clone());
-        let before = match pending {
-            Some(value) => value,
-            None => self.stored_row(hash)?.map(|row| row.value),
-        };
+        let before = self.stored_value(&write.key)?.filter(|_| old.is_some());
         let key = self.layout.keys.shown(write.key.clone());
         let is_same =
             |before: &Bytes| old == Some(&row[..]) && self.decode_to_json(&key, before).is_ok_and(|it| it == row);
         let value = match before {
             Some(before) if is_same(&before) => Ok(before),
-            before => Box::pin(codec.encode(&key, row, before)).await,
+            before => Box::pin(codec.encode(&key, row, before, true)).await,
         };
         if value.is_err() {
             // The error may depend on an uncommitted row.

@@ -1,5 +1,5 @@
 //! Simulates schemas that arrive late or are unavailable, across restarts with saved indexes. An index lookup must
-//! return all rows or fail, and leave the catch-all range empty.
+//! return all rows as the latest schema reads them or fail, and leave the catch-all range empty.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -26,7 +26,8 @@ const STEPS: usize = 80;
 const KEYS: u8 = 12;
 const CITIES: u8 = 3;
 
-/// A fake schema registry. A value is the magic byte, a schema id and a city number.
+/// A fake schema registry. A value is the magic byte, a schema id and a city number. The number [`CITIES`] stands for an
+/// absent field, whose default changes with every schema.
 #[derive(Debug, Default)]
 struct Registry {
     registered: AtomicU8,
@@ -34,17 +35,27 @@ struct Registry {
     is_down: AtomicBool,
 }
 
+fn resolve(city: u8, reader: u8) -> u8 {
+    if city == CITIES { reader % CITIES } else { city }
+}
+
 impl Schemas for Registry {
-    fn row_at_once(self: Arc<Self>, value: &[u8]) -> Option<Bytes> {
+    fn latest_id(self: Arc<Self>, _: &str) -> Option<i32> {
+        Some(self.known.load(Relaxed).into())
+    }
+
+    fn row_at_once(self: Arc<Self>, reader: Option<i32>, value: &[u8]) -> Option<Bytes> {
         let [0, 0, 0, 0, id, city] = *value else { return None };
+        let city = resolve(city, reader? as u8);
         (id <= self.known.load(Relaxed)).then(|| format!("{{\"city\":{city}}}").into())
     }
 
-    fn row(self: Arc<Self>, value: &[u8]) -> Result<Bytes, SchemaError> {
-        if self.clone().row_at_once(value).is_none() {
+    fn row(self: Arc<Self>, topic: &str, value: &[u8]) -> Result<Bytes, SchemaError> {
+        let decode = || self.clone().row_at_once(self.clone().latest_id(topic), value);
+        if decode().is_none() {
             self.clone().know_all();
         }
-        self.row_at_once(value).ok_or(SchemaError::Away("away".to_owned()))
+        decode().ok_or(SchemaError::Away("away".to_owned()))
     }
 
     fn know_all(self: Arc<Self>) {
@@ -58,6 +69,7 @@ impl Schemas for Registry {
         _: Arc<str>,
         _: Bytes,
         _: Option<Bytes>,
+        _: bool,
     ) -> Pin<Box<dyn Future<Output = Result<Bytes>> + Send>> {
         Box::pin(async { Err(Error::invalid("only serializers write here")) })
     }
@@ -118,7 +130,7 @@ fn run(seed: u64, _: bool) -> u64 {
         let (key, city) = (random.random_range(0..KEYS), random.random_range(0..CITIES));
         match random.random_range(0..100) {
             0..45 => {
-                let id = registry.registered.load(Relaxed);
+                let (id, city) = (registry.registered.load(Relaxed), random.random_range(0..=CITIES));
                 write(&env, key, Some(vec![0, 0, 0, 0, id, city])).unwrap();
                 rows.insert(key, city);
             }
@@ -139,24 +151,30 @@ fn run(seed: u64, _: bool) -> u64 {
             _ => {
                 env.table.build_index_inline(&over, || ()).unwrap();
                 let unplaced = || {
-                    env.table
-                        .read_index_entries(&over, &mut Some(catch_all_range()), false)
-                        .unwrap()
-                        .len() as u64
+                    let entries = env.table.read_index_entries(&over, &mut Some(catch_all_range()), false);
+                    entries.ok().map(|entries| entries.len() as u64)
                 };
-                let before = unplaced();
+                // The index may be one of an earlier schema.
+                let before = unplaced().unwrap_or(0);
                 let lookup = index
                     .lookup(&format!("city = {city}").parse::<Condition>().unwrap())
                     .unwrap();
-                let found = wait(&env.node, env.table.search(&index, &lookup));
-                let found = found.and_then(|found| found.map(|row| Ok(row?.key[0])).collect::<Result<Vec<_>>>());
+                let search = || {
+                    let found = wait(&env.node, env.table.search(&index, &lookup))?;
+                    found.map(|row| Ok(row?.key[0])).collect::<Result<Vec<_>>>()
+                };
+                let found = search();
                 let Ok(mut found) = found else {
                     assert!(registry.is_down.load(Relaxed), "{found:?}");
                     continue;
                 };
                 found.sort_unstable();
-                let there = rows.iter().filter(|(_, of)| **of == city).map(|(key, _)| *key);
-                assert_eq!((found, unplaced()), (there.collect(), 0));
+                let reader = registry.known.load(Relaxed);
+                let there = rows
+                    .iter()
+                    .filter(|(_, of)| resolve(**of, reader) == city)
+                    .map(|(key, _)| *key);
+                assert_eq!((found, unplaced()), (there.collect(), Some(0)));
                 late += before;
             }
         }

@@ -29,7 +29,7 @@ impl Placement {
     }
 
     /// The partition of a key, and the key as it is stored.
-    fn locate(&self, key: &[u8]) -> Result<(GroupId, Blob)> {
+    pub(super) fn locate(&self, key: &[u8]) -> Result<(GroupId, Blob)> {
         let key = self.layout.keys.stored(key)?;
         Ok((self.partition(self.layout.partition(&key)), Blob::of(&key)))
     }

@@ -35,6 +35,20 @@ impl Avro {
         comparison.compare_types(self.root, writer.root, 0)?;
         Ok(comparison.reasons)
     }
+
+    /// The type, or the branch of a union, that reads a value of another schema's type.
+    pub(super) fn resolve(&self, id: TypeIndex, written: &Type, budget: &mut WorkBudget) -> Result<Option<TypeIndex>> {
+        let candidates = match &self.types[id] {
+            Type::Union(branches) => &branches[..],
+            _ => std::slice::from_ref(&id),
+        };
+        budget.spend(candidates.len() as u64)?;
+        let mut readable = (candidates.iter().copied()).filter(|it| is_readable_as(written, &self.types[*it]));
+        let same = readable
+            .clone()
+            .find(|it| self.types[*it].type_name() == written.type_name());
+        Ok(same.or_else(|| readable.next()))
+    }
 }
 
 impl<'c> Comparison<'c> {
@@ -148,7 +162,7 @@ impl<'c> Comparison<'c> {
 }
 
 /// Whether the writer's type matches or can be promoted to the reader's, ignoring nested types.
-fn is_readable_as(writes: &Type, reads: &Type) -> bool {
+pub(super) fn is_readable_as(writes: &Type, reads: &Type) -> bool {
     match (writes, reads) {
         (Type::Int(_), Type::Long(_))
         | (Type::Int(_) | Type::Long(_), Type::Float)

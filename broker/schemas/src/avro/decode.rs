@@ -2,14 +2,19 @@
 //!
 //! In the JSON output, unions are untagged, bytes are base64, dates and timestamps are strings, and decimals are
 //! numbers.
+//!
+//! With a reader's schema, values are resolved as for a consumer: added fields have their defaults, renamed fields their
+//! new names, and promoted values their new types. Fields and symbols that the reader lacks are kept.
 
-use super::{Avro, LogicalType, Type, TypeIndex};
-use crate::WorkBudget;
-use crate::json_writer::{JsonWriter, timestamp_from_nanos};
+use super::{Avro, Field, LogicalType, Type, TypeIndex, decimal};
+use crate::calendar::format_date;
+use crate::json_writer::JsonWriter;
 use crate::validation_error::{Result, checked_next_depth, mismatch};
 use crate::wire::{read_fixed, read_varint, take, unzigzag, utf8};
+use crate::{ValidationError, WorkBudget};
 
-pub(super) const DAY_NANOSECONDS: i128 = 86_400_000_000_000;
+/// The reader's schema, and its type for a value.
+pub(super) type Target<'t> = Option<(&'t Avro, TypeIndex)>;
 
 struct Reader<'r> {
     types: &'r [Type],
@@ -19,55 +24,129 @@ struct Reader<'r> {
 }
 
 impl Avro {
-    pub(crate) fn read(&self, payload: &[u8], budget: &mut WorkBudget, out: &mut JsonWriter) -> Result<()> {
+    pub(crate) fn read(
+        &self,
+        payload: &[u8],
+        reader: Option<&Avro>,
+        budget: &mut WorkBudget,
+        out: &mut JsonWriter,
+    ) -> Result<()> {
         // For a top-level `bytes` schema, serializers omit the length prefix.
         if let Type::Bytes(LogicalType::None) = self.types[self.root] {
             budget.spend_bytes(payload.len())?;
             out.bytes(payload);
             return Ok(());
         }
-        let mut reader = Reader {
-            types: &self.types,
-            bytes: payload,
-            budget,
-            out,
-        };
-        reader.decode_value(self.root, 0)?;
-        match reader.bytes.len() {
+        let target = reader.map(|reader| (reader, reader.root));
+        match payload.len() - self.read_value(self.root, payload, target, budget, out)? {
             0 => Ok(()),
             left => Err(mismatch(format!("{left} trailing bytes after the value"))),
         }
     }
+
+    /// Decodes the value at the start of `bytes`, and returns its length.
+    pub(super) fn read_value(
+        &self,
+        id: TypeIndex,
+        bytes: &[u8],
+        target: Target<'_>,
+        budget: &mut WorkBudget,
+        out: &mut JsonWriter,
+    ) -> Result<usize> {
+        let mut reader = Reader {
+            types: &self.types,
+            bytes,
+            budget,
+            out,
+        };
+        reader.decode_value(id, target, 0)?;
+        Ok(bytes.len() - reader.bytes.len())
+    }
 }
 
 impl<'r> Reader<'r> {
-    fn decode_value(&mut self, id: TypeIndex, depth: usize) -> Result<()> {
+    fn decode_value(&mut self, id: TypeIndex, target: Target<'_>, depth: usize) -> Result<()> {
         self.budget.spend(1)?;
         self.out.check_size()?;
         let types = self.types;
-        match &types[id] {
-            Type::Union(branches) => {
-                let branch = self.read_indexed(branches, "union branch")?;
-                self.decode_value(*branch, depth)
+        if let Type::Union(branches) = &types[id] {
+            let branch = self.read_indexed(branches, "union branch")?;
+            return self.decode_value(*branch, target, depth);
+        }
+        let target = match target {
+            Some((reader, wanted)) => {
+                let resolved = reader.resolve(wanted, &types[id], self.budget)?;
+                resolved.map(|it| (reader, &reader.types[it]))
             }
-            Type::Record(_, fields) => {
+            None => None,
+        };
+        let inner = match target {
+            Some((reader, Type::Array(ty) | Type::Map(ty))) => Some((reader, *ty)),
+            _ => None,
+        };
+        match (&types[id], target) {
+            (Type::Record(_, fields), Some((reader, Type::Record(_, wanted)))) => {
+                self.resolve_record(fields, reader, wanted, checked_next_depth(depth)?)
+            }
+            (Type::Record(_, fields), _) => {
                 let depth = checked_next_depth(depth)?;
                 self.out.raw('{');
                 for field in fields {
-                    self.out.begin_member(&field.name);
-                    self.decode_value(field.ty, depth)
-                        .map_err(|it| it.in_field(&field.name))?;
+                    self.decode_field(&field.name, field.ty, None, depth)?;
                 }
                 self.out.raw('}');
                 Ok(())
             }
-            Type::Array(ty) => self.decode_blocks(*ty, false, checked_next_depth(depth)?),
-            Type::Map(ty) => self.decode_blocks(*ty, true, checked_next_depth(depth)?),
-            simple => self.decode_scalar(simple),
+            (Type::Array(ty), _) => self.decode_blocks(*ty, inner, false, checked_next_depth(depth)?),
+            (Type::Map(ty), _) => self.decode_blocks(*ty, inner, true, checked_next_depth(depth)?),
+            (scalar, _) => self.decode_scalar(scalar, target.map_or(scalar, |(_, wanted)| wanted)),
         }
     }
 
-    fn decode_blocks(&mut self, ty: TypeIndex, has_keys: bool, depth: usize) -> Result<()> {
+    fn decode_field(&mut self, name: &str, ty: TypeIndex, target: Target<'_>, depth: usize) -> Result<()> {
+        self.out.begin_member(name);
+        self.decode_value(ty, target, depth).map_err(|it| it.in_field(name))
+    }
+
+    fn resolve_record(&mut self, written: &[Field], reader: &Avro, wanted: &[Field], depth: usize) -> Result<()> {
+        self.budget.spend(wanted.len() as u64)?;
+        let (mut is_read, mut next) = (vec![false; wanted.len()], 0);
+        self.out.raw('{');
+        for field in written {
+            // Fields rarely change their order, so the search starts after the previous match.
+            let mut steps = 0;
+            let mut indexes = (next..wanted.len()).chain(0..next).inspect(|_| steps += 1);
+            let found = indexes.find(|at| wanted[*at].name == field.name).or_else(|| {
+                (0..wanted.len()).find(|at| {
+                    let Field { name, aliases, .. } = &wanted[*at];
+                    !is_read[*at] && aliases.contains(&field.name) && written.iter().all(|it| it.name != *name)
+                })
+            });
+            self.budget.spend(steps)?;
+            match found {
+                Some(at) => {
+                    (is_read[at], next) = (true, at + 1);
+                    self.decode_field(&wanted[at].name, field.ty, Some((reader, wanted[at].ty)), depth)?;
+                }
+                None => self.decode_field(&field.name, field.ty, None, depth)?,
+            }
+        }
+        for (field, _) in wanted.iter().zip(is_read).filter(|(_, is_read)| !is_read) {
+            match (field.default.as_ref()).map(|json| reader.write_default(field.ty, json, self.budget)) {
+                Some(Ok(bytes)) => {
+                    self.out.begin_member(&field.name);
+                    reader.read_value(field.ty, &bytes, None, self.budget, self.out)?;
+                }
+                // Without a valid default, the row has no such field.
+                None | Some(Err(ValidationError::Wrong { .. })) => {}
+                Some(Err(error)) => return Err(error),
+            }
+        }
+        self.out.raw('}');
+        Ok(())
+    }
+
+    fn decode_blocks(&mut self, ty: TypeIndex, target: Target<'_>, has_keys: bool, depth: usize) -> Result<()> {
         self.out.raw(if has_keys { '{' } else { '[' });
         let mut index = 0u64;
         loop {
@@ -82,11 +161,10 @@ impl<'r> Reader<'r> {
             for _ in 0..count.unsigned_abs() {
                 if has_keys {
                     let key = utf8(self.read_length_prefixed()?)?;
-                    self.out.begin_member(key);
-                    self.decode_value(ty, depth).map_err(|it| it.in_field(key))?;
+                    self.decode_field(key, ty, target, depth)?;
                 } else {
                     self.out.begin_element();
-                    self.decode_value(ty, depth)
+                    self.decode_value(ty, target, depth)
                         .map_err(|it| it.in_field(&index.to_string()))?;
                 }
                 index += 1;
@@ -97,26 +175,39 @@ impl<'r> Reader<'r> {
         }
     }
 
-    fn decode_scalar(&mut self, scalar: &Type) -> Result<()> {
+    fn decode_scalar(&mut self, scalar: &Type, wanted: &Type) -> Result<()> {
+        let logical = match scalar.logical() {
+            LogicalType::None => wanted.logical(),
+            own => own,
+        };
         match scalar {
             Type::Boolean => match read_fixed(&mut self.bytes)? {
                 [byte @ (0 | 1)] => self.out.raw(byte == 1),
                 [byte] => return Err(mismatch(format!("{byte} is not a boolean"))),
             },
-            Type::Int(logical) | Type::Long(logical) => {
+            Type::Int(_) | Type::Long(_) => {
                 let number = self.read_long()?;
                 if matches!(scalar, Type::Int(_)) && i32::try_from(number).is_err() {
                     return Err(mismatch(format!("{number} is too large for an int")));
                 }
-                write_number(number, *logical, self.out);
+                write_number(number, logical, self.out);
             }
-            Type::Float => self.out.float(f32::from_le_bytes(read_fixed(&mut self.bytes)?)),
+            Type::Float => match (f32::from_le_bytes(read_fixed(&mut self.bytes)?), wanted) {
+                (number, Type::Double) => self.out.float(f64::from(number)),
+                (number, _) => self.out.float(number),
+            },
             Type::Double => self.out.float(f64::from_le_bytes(read_fixed(&mut self.bytes)?)),
-            Type::Bytes(logical) => write_bytes(self.read_length_prefixed()?, *logical, self.out),
-            Type::Fixed(_, size, logical) => write_bytes(self.take_bytes(*size)?, *logical, self.out),
-            Type::String => {
+            Type::Bytes(LogicalType::None) | Type::String if matches!(wanted, Type::String) => {
                 let text = utf8(self.read_length_prefixed()?)?;
                 self.out.string(text);
+            }
+            Type::Bytes(_) | Type::String => {
+                let bytes = self.read_length_prefixed()?;
+                self.write_bytes(bytes, logical)?;
+            }
+            Type::Fixed(_, size, _) => {
+                let bytes = self.take_bytes(*size)?;
+                self.write_bytes(bytes, logical)?;
             }
             Type::Enum { symbols, .. } => {
                 let symbol = self.read_indexed(symbols, "enum symbol")?;
@@ -124,6 +215,23 @@ impl<'r> Reader<'r> {
             }
             _ => self.out.raw("null"),
         }
+        Ok(())
+    }
+
+    fn write_bytes(&mut self, bytes: &[u8], logical: LogicalType) -> Result<()> {
+        let (LogicalType::Decimal(scale), 1.., true) = (logical, bytes.len(), self.out.is_enabled()) else {
+            self.out.bytes(bytes);
+            return Ok(());
+        };
+        let digits = format!(
+            "{:0>width$}",
+            decimal::digits_of(bytes, self.budget)?,
+            width = scale + 1
+        );
+        let (whole, fraction) = digits.split_at(digits.len() - scale);
+        let sign = if decimal::is_negative(bytes) { "-" } else { "" };
+        let point = if scale > 0 { "." } else { "" };
+        self.out.raw(format_args!("{sign}{whole}{point}{fraction}"));
         Ok(())
     }
 
@@ -150,28 +258,12 @@ impl<'r> Reader<'r> {
 }
 
 fn write_number(number: i64, logical: LogicalType, out: &mut JsonWriter) {
-    let at = |unit| timestamp_from_nanos(i128::from(number) * unit);
-    let text = match logical {
-        _ if !out.is_enabled() => return,
-        LogicalType::Date => at(DAY_NANOSECONDS).map(|at| jiff::tz::Offset::UTC.to_datetime(at).date().to_string()),
-        LogicalType::Timestamp(unit) => at(unit).map(|at| out.format_time(at, unit)),
-        LogicalType::None | LogicalType::Decimal(_) => None,
-    };
-    match text {
-        Some(text) => out.string(&text),
-        None => out.raw(number),
+    match (logical, logical.infinities()) {
+        _ if !out.is_enabled() => {}
+        (_, Some([least, _])) if number == least => out.string("-infinity"),
+        (_, Some([_, most])) if number == most => out.string("infinity"),
+        (LogicalType::Date, _) => out.string(&format_date(number.into())),
+        (LogicalType::Timestamp(unit), _) => out.string(&out.format_time(i128::from(number) * unit, unit)),
+        (LogicalType::None | LogicalType::Decimal(_), _) => out.raw(number),
     }
-}
-
-fn write_bytes(bytes: &[u8], logical: LogicalType, out: &mut JsonWriter) {
-    let (LogicalType::Decimal(scale), 1..=16, true) = (logical, bytes.len(), out.is_enabled()) else {
-        return out.bytes(bytes);
-    };
-    let mut wide = [if bytes[0] < 0x80 { 0 } else { 0xff }; 16];
-    wide[16 - bytes.len()..].copy_from_slice(bytes);
-    let unscaled = i128::from_be_bytes(wide);
-    let digits = format!("{:0>width$}", unscaled.unsigned_abs(), width = scale + 1);
-    let (whole, fraction) = digits.split_at(digits.len() - scale);
-    let (sign, point) = (if unscaled < 0 { "-" } else { "" }, if scale > 0 { "." } else { "" });
-    out.raw(format_args!("{sign}{whole}{point}{fraction}"));
 }

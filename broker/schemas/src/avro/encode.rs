@@ -1,14 +1,19 @@
 //! Encodes JSON, as [`decode`](super::decode) produces it, in Avro's binary encoding. Lossy conversions fail; only floats are rounded.
 //!
-//! A missing field gets its default, or else `null` if it is nullable. A union uses the first branch that preserves the
-//! value exactly, or else the first that accepts it.
+//! A missing field gets its default, or else `null` if it is nullable. A union keeps the stored value's branch if that
+//! preserves the value exactly. Otherwise it uses the first branch that does, or else the first that accepts it.
+//!
+//! Invariant: a value whose JSON equals that of the stored value keeps its bytes, unless its type has changed.
 
-use jiff::civil::Date;
-use jiff::tz::Offset;
+use std::collections::HashMap;
+use std::mem::discriminant;
+
 use prost_reflect::prost::encoding::encode_varint;
 
-use super::decode::DAY_NANOSECONDS;
-use super::{Avro, Field, LogicalConstraint, LogicalType, Type, TypeIndex};
+use super::compatibility::is_readable_as;
+use super::stored::{Part, Stored};
+use super::{Avro, Field, LogicalConstraint, LogicalType, Type, TypeIndex, decimal};
+use crate::calendar::parse_date;
 use crate::json_input::{JsonInput, no_such_field};
 use crate::validation_error::{Result, checked_next_depth, mismatch, truncate_for_error};
 use crate::wire::zigzag;
@@ -29,66 +34,148 @@ struct Writer<'w> {
 }
 
 impl Avro {
-    pub(crate) fn write(&self, input: JsonInput<'_>, budget: &mut WorkBudget) -> Result<Vec<u8>> {
-        let mut writer = Writer {
-            schema: self,
-            budget,
-            out: Vec::new(),
-            is_default: false,
-        };
-        writer.encode_value(self.root, input, 0)?;
+    /// `previous` is the valid payload that this one replaces, with its schema.
+    pub(crate) fn write(
+        &self,
+        input: JsonInput<'_>,
+        previous: Option<(&Avro, &[u8])>,
+        budget: &mut WorkBudget,
+    ) -> Result<Vec<u8>> {
+        let stored = previous.map(|(schema, payload)| Stored::new(schema, schema.root, payload));
+        let mut writer = Writer::new(self, budget);
+        writer.encode_value(self.root, input, stored.transpose()?, 0)?;
+        Ok(writer.out)
+    }
+
+    pub(super) fn write_default(&self, ty: TypeIndex, json: &str, budget: &mut WorkBudget) -> Result<Vec<u8>> {
+        let mut writer = Writer::new(self, budget);
+        writer.encode_default(ty, json, 0)?;
         Ok(writer.out)
     }
 }
 
-impl Writer<'_> {
-    fn encode_value(&mut self, id: TypeIndex, input: JsonInput<'_>, depth: usize) -> Result<()> {
-        self.budget.spend_bytes(input.json().len())?;
-        let schema = self.schema;
-        match &schema.types[id] {
-            Type::Union(branches) => self.encode_union(branches, input, depth),
-            Type::Record(_, fields) => self.encode_record(fields, input, checked_next_depth(depth)?),
-            Type::Array(ty) => {
-                let elements = input.elements(self.budget)?;
-                self.write_block_header(elements.len());
-                for (index, element) in elements.into_iter().enumerate() {
-                    let written = self.encode_value(*ty, element, checked_next_depth(depth)?);
-                    written.map_err(|it| it.in_field(&index.to_string()))?;
-                }
-                self.write_long(0);
-                Ok(())
-            }
-            Type::Map(ty) => {
-                let members = input.members(self.budget)?;
-                self.write_block_header(members.len());
-                for (key, member) in members {
-                    self.write_length_prefixed(key.as_bytes());
-                    self.encode_value(*ty, member, checked_next_depth(depth)?)
-                        .map_err(|it| it.in_field(&key))?;
-                }
-                self.write_long(0);
-                Ok(())
-            }
-            simple => self.encode_scalar(simple, schema.limits.get(&id).copied(), input),
+impl<'w> Writer<'w> {
+    fn new(schema: &'w Avro, budget: &'w mut WorkBudget) -> Self {
+        Writer {
+            schema,
+            budget,
+            out: Vec::new(),
+            is_default: false,
         }
     }
 
-    fn encode_union(&mut self, branches: &[TypeIndex], input: JsonInput<'_>, depth: usize) -> Result<()> {
+    fn encode_value(
+        &mut self,
+        id: TypeIndex,
+        input: JsonInput<'_>,
+        stored: Option<Stored<'_>>,
+        depth: usize,
+    ) -> Result<()> {
+        self.budget.spend_bytes(input.json().len())?;
+        let schema = self.schema;
+        let ty = &schema.types[id];
+        if let Type::Union(branches) = ty {
+            return self.encode_union(id, branches, input, stored, depth);
+        }
+        let stored = stored.filter(|it| is_readable_as(it.ty(), ty));
+        let parts = stored.map_or(Ok(Vec::new()), |it| it.parts(self.budget))?;
+        let begin = self.out.len();
+        let is_unchanged = match ty {
+            Type::Record(_, fields) => return self.encode_record(fields, input, &parts, checked_next_depth(depth)?),
+            Type::Array(items) => self.encode_array(*items, input, &parts, depth)?,
+            Type::Map(values) => self.encode_map(*values, input, &parts, depth)?,
+            scalar => {
+                let is_unchanged = match stored.filter(|it| has_same_encoding(it.ty(), scalar)) {
+                    Some(stored) => stored.json(schema, id, self.budget)? == input.json(),
+                    None => false,
+                };
+                if !is_unchanged {
+                    let limit = schema.limits.get(&id).copied().filter(|_| !self.is_default);
+                    self.encode_scalar(scalar, limit, input)?;
+                }
+                is_unchanged
+            }
+        };
+        if let Some(stored) = stored.filter(|_| is_unchanged) {
+            self.out.truncate(begin);
+            self.out.extend_from_slice(stored.bytes);
+        }
+        Ok(())
+    }
+
+    /// Returns whether the elements have the bytes of `parts`.
+    fn encode_array(&mut self, ty: TypeIndex, input: JsonInput<'_>, parts: &[Part<'_>], depth: usize) -> Result<bool> {
+        let (schema, elements) = (self.schema, input.elements(self.budget)?);
+        let texts = parts.iter().map(|part| part.value.json(schema, ty, self.budget));
+        let texts = texts.collect::<Result<Vec<_>>>()?;
+        let by_text: HashMap<_, _> = texts.iter().map(String::as_str).zip(parts).collect();
+        let has_same_len = elements.len() == parts.len();
+        let mut is_unchanged = has_same_len;
+        self.write_block_header(elements.len());
+        for (index, element) in elements.into_iter().enumerate() {
+            // An element may have moved.
+            let part = match texts.get(index).is_some_and(|text| text == element.json()) {
+                true => parts.get(index),
+                false => (by_text.get(element.json()).copied()).or(parts.get(index).filter(|_| has_same_len)),
+            };
+            let begin = self.out.len();
+            self.encode_value(ty, element, part.map(|it| it.value), checked_next_depth(depth)?)
+                .map_err(|it| it.in_field(&index.to_string()))?;
+            is_unchanged = is_unchanged && self.out[begin..] == *parts[index].encoded;
+        }
+        self.write_long(0);
+        Ok(is_unchanged)
+    }
+
+    /// Keeps the order of the stored keys. Returns whether the entries have the bytes of `parts`.
+    fn encode_map(&mut self, ty: TypeIndex, input: JsonInput<'_>, parts: &[Part<'_>], depth: usize) -> Result<bool> {
+        let mut members = Vec::from_iter(input.members(self.budget)?);
+        let positions: HashMap<_, _> = parts.iter().map(|part| part.name).zip(0_usize..).collect();
+        members.sort_by_key(|(key, _)| positions.get(key.as_str()).copied().unwrap_or(usize::MAX));
+        let mut is_unchanged = members.len() == positions.len();
+        self.write_block_header(members.len());
+        for (key, member) in members {
+            self.write_length_prefixed(key.as_bytes());
+            let (begin, part) = (self.out.len(), positions.get(key.as_str()).map(|at| &parts[*at]));
+            self.encode_value(ty, member, part.map(|it| it.value), checked_next_depth(depth)?)
+                .map_err(|it| it.in_field(&key))?;
+            is_unchanged &= part.is_some_and(|part| self.out[begin..] == *part.encoded);
+        }
+        self.write_long(0);
+        // A duplicate key may hide a value that the schema no longer reads.
+        Ok(is_unchanged && positions.len() == parts.len())
+    }
+
+    fn encode_union(
+        &mut self,
+        id: TypeIndex,
+        branches: &[TypeIndex],
+        input: JsonInput<'_>,
+        stored: Option<Stored<'_>>,
+        depth: usize,
+    ) -> Result<()> {
         self.budget.spend(branches.len() as u64)?;
         let mut possible: Vec<Branch> = (0..).zip(branches.iter().copied()).collect();
         possible.retain(|(_, ty)| matches!(self.schema.types[*ty], Type::Null) == input.is_null());
+        let kept = match stored.filter(|_| possible.len() > 1) {
+            Some(stored) => self.kept_branch(id, input, stored)?,
+            None => None,
+        };
         let (mut exact, mut loose) = (Vec::new(), Vec::new());
         for &(index, ty) in &possible {
-            match possible.len() == 1 || self.is_default || self.encodes_exactly(ty, input)? {
-                true => exact.push((index, ty)),
-                false => loose.push((index, ty)),
+            if kept == Some(ty) {
+                exact.insert(0, (index, ty));
+            } else if possible.len() == 1 || self.is_default || self.encodes_exactly(ty, input)? {
+                exact.push((index, ty));
+            } else {
+                loose.push((index, ty));
             }
         }
         let (begin, mut reason) = (self.out.len(), None);
         for (position, &(index, ty)) in exact.iter().chain(&loose).enumerate() {
             self.write_long(index);
-            match self.encode_value(ty, input, depth) {
-                Ok(()) if position < exact.len() && !self.is_default => {
+            match self.encode_value(ty, input, stored, depth) {
+                Ok(()) if position < exact.len() && !self.is_default && kept != Some(ty) => {
                     return self.check_unambiguous(ty, &exact[position + 1..], input, depth);
                 }
                 Err(wrong @ ValidationError::Wrong { .. }) => reason = reason.or(Some(wrong)),
@@ -97,7 +184,28 @@ impl Writer<'_> {
             self.budget.spend(BRANCH_MISMATCH_COST)?;
             self.out.truncate(begin);
         }
+        // As in Avro's JSON encoding, `{"string":"paid"}` names its branch.
+        if input.json().starts_with('{')
+            && let members = input.members(self.budget)?
+            && let Some((name, value)) = members.first_key_value().filter(|_| members.len() == 1)
+            && let Some(&(index, ty)) = possible.iter().find(|it| self.schema.types[it.1].type_name() == name)
+        {
+            self.write_long(index);
+            return self.encode_value(ty, *value, stored, depth);
+        }
         Err(reason.unwrap_or_else(|| input.type_mismatch("valid for any branch of the union")))
+    }
+
+    /// The stored value's branch, if `input` should stay in it. New text does not become bytes just because it is valid
+    /// base64.
+    fn kept_branch(&mut self, union: TypeIndex, input: JsonInput<'_>, stored: Stored<'_>) -> Result<Option<TypeIndex>> {
+        let schema = self.schema;
+        let Some(ty) = schema.resolve(union, stored.ty(), self.budget)? else {
+            return Ok(None);
+        };
+        let is_kept = (!schema.types[ty].is_binary() && self.encodes_exactly(ty, input)?)
+            || stored.json(schema, ty, self.budget)? == input.json();
+        Ok(is_kept.then_some(ty))
     }
 
     /// Whether encoding `input` as this type would neither round it nor add fields.
@@ -118,8 +226,7 @@ impl Writer<'_> {
         })
     }
 
-    /// Rejects a record that also matches another branch: the record's name may carry meaning, and the JSON does not
-    /// include it.
+    /// Rejects a value that also matches a branch with another meaning: a second record, or both text and bytes.
     fn check_unambiguous(
         &mut self,
         chosen: TypeIndex,
@@ -129,14 +236,23 @@ impl Writer<'_> {
     ) -> Result<()> {
         let (schema, end) = (self.schema, self.out.len());
         for &(_, ty) in others {
-            let (Type::Record(one, _), Type::Record(other, _)) = (&schema.types[chosen], &schema.types[ty]) else {
-                continue;
+            let (one, other) = (&schema.types[chosen], &schema.types[ty]);
+            let is_distinct = match (one, other) {
+                (Type::Record(..), Type::Record(..)) => true,
+                (Type::String | Type::Enum { .. }, bytes) | (bytes, Type::String | Type::Enum { .. }) => {
+                    bytes.is_binary()
+                }
+                _ => false,
             };
-            match self.encode_value(ty, input, depth) {
+            if !is_distinct {
+                continue;
+            }
+            match self.encode_value(ty, input, None, depth) {
                 Ok(()) => {
-                    let (one, other) = (truncate_for_error(&one.full), truncate_for_error(&other.full));
-                    let reason = format!("the value matches both {one} and {other}; use a serializer to choose one");
-                    return Err(mismatch(reason));
+                    let [one, other] = [one, other].map(|it| truncate_for_error(it.type_name()));
+                    return Err(mismatch(format!(
+                        "the value matches both {one} and {other}; choose one by writing {{\"{other}\":VALUE}}"
+                    )));
                 }
                 Err(ValidationError::Wrong { .. }) => self.budget.spend(BRANCH_MISMATCH_COST)?,
                 Err(error) => return Err(error),
@@ -146,15 +262,23 @@ impl Writer<'_> {
         Ok(())
     }
 
-    fn encode_record(&mut self, fields: &[Field], input: JsonInput<'_>, depth: usize) -> Result<()> {
+    fn encode_record(
+        &mut self,
+        fields: &[Field],
+        input: JsonInput<'_>,
+        parts: &[Part<'_>],
+        depth: usize,
+    ) -> Result<()> {
         let mut members = input.members(self.budget)?;
+        let parts: HashMap<_, _> = parts.iter().map(|part| (part.name, part.value)).collect();
         for field in fields {
             let mut names = std::iter::once(&field.name).chain(&field.aliases);
+            let stored = names.clone().find_map(|name| parts.get(name.as_str()).copied());
             let written = match (names.find_map(|name| members.remove(name)), &field.default) {
-                (Some(member), _) => self.encode_value(field.ty, member, depth),
+                (Some(member), _) => self.encode_value(field.ty, member, stored, depth),
                 (None, Some(default)) => self.encode_default(field.ty, default, depth),
                 (None, None) => self
-                    .encode_value(field.ty, JsonInput::NULL, depth)
+                    .encode_value(field.ty, JsonInput::NULL, None, depth)
                     .map_err(|it| match it {
                         ValidationError::Wrong { .. } => mismatch("the field is missing, and has no default"),
                         other => other,
@@ -168,7 +292,7 @@ impl Writer<'_> {
     fn encode_default(&mut self, ty: TypeIndex, json: &str, depth: usize) -> Result<()> {
         let input = JsonInput::parse(json.as_bytes(), self.budget)?;
         let was_default = std::mem::replace(&mut self.is_default, true);
-        let written = self.encode_value(ty, input, depth);
+        let written = self.encode_value(ty, input, None, depth);
         self.is_default = was_default;
         written
     }
@@ -228,24 +352,24 @@ impl Writer<'_> {
         limit: Option<LogicalConstraint>,
     ) -> Result<Vec<u8>> {
         match logical {
-            LogicalType::Decimal(scale) if !input.is_text() => encode_decimal(input, scale, limit),
+            LogicalType::Decimal(scale) if !input.is_text() => encode_decimal(input, scale, limit, self.budget),
             _ if self.is_default => {
                 let bytes: Result<Vec<u8>, _> = input.text()?.chars().map(u8::try_from).collect();
                 bytes.map_err(|_| input.type_mismatch("bytes"))
             }
             LogicalType::Decimal(scale) => {
-                // The decoder renders only decimals wider than 16 bytes as base64. Any other string must be a number.
+                // Base64 is accepted only for decimals wider than 16 bytes. Any other string must be a number.
                 let wide = input.bytes().ok().filter(|bytes| bytes.len() > 16);
                 let allows_wide = !matches!(limit, Some(LogicalConstraint::Precision(..=38)));
                 let text = input.text()?;
                 if let Ok(number) = JsonInput::parse(text.as_bytes(), &mut WorkBudget::for_bytes(text.len())) {
-                    return encode_decimal(number, scale, limit);
+                    return encode_decimal(number, scale, limit, self.budget);
                 }
                 let wide = wide
                     .filter(|_| allows_wide)
                     .ok_or_else(|| input.type_mismatch("a number"))?;
                 if let Some(LogicalConstraint::Precision(digits)) = limit
-                    && !fits_precision(&wide, digits, self.budget)?
+                    && decimal::digits_of(&wide, self.budget)?.len() as u64 > digits
                 {
                     return Err(input.type_mismatch(&format!("a number with precision {digits} and scale {scale}")));
                 }
@@ -272,66 +396,51 @@ impl Writer<'_> {
     }
 }
 
+/// Whether the bytes of a stored scalar mean the same as a value of `wanted`.
+fn has_same_encoding(stored: &Type, wanted: &Type) -> bool {
+    let is_same_type = match (stored, wanted) {
+        (Type::Fixed(_, one, _), Type::Fixed(_, other, _)) => one == other,
+        (Type::Enum { .. }, _) => false,
+        _ => discriminant(stored) == discriminant(wanted),
+    };
+    is_same_type && [LogicalType::None, wanted.logical()].contains(&stored.logical())
+}
+
 /// Parses an integer. A date or timestamp can be a string or a number of units.
 fn parse_integer(input: JsonInput<'_>, logical: LogicalType) -> Result<i64> {
-    let (nanoseconds, unit) = match logical {
-        LogicalType::Timestamp(unit) if input.is_text() => (input.timestamp_nanos()?, unit),
-        LogicalType::Date if input.is_text() => {
-            let text = input.text()?;
-            let date = text.parse::<Date>().ok().filter(|date| date.to_string() == text);
-            let at = date.and_then(|date| Offset::UTC.to_timestamp(date.at(0, 0, 0, 0)).ok());
-            let at = at.ok_or_else(|| input.type_mismatch("a date such as 2030-01-31"))?;
-            (at.as_nanosecond(), DAY_NANOSECONDS)
+    let (units, wanted) = match (logical, logical.infinities(), input.json()) {
+        (_, Some([least, _]), r#""-infinity""#) => return Ok(least),
+        (_, Some([_, most]), r#""infinity""#) => return Ok(most),
+        (LogicalType::Timestamp(unit), ..) if input.is_text() => {
+            let nanoseconds = input.timestamp_nanos()?;
+            if nanoseconds % unit != 0 {
+                return Err(input.type_mismatch(&format!("a time in whole units of {unit} ns")));
+            }
+            (Some(nanoseconds / unit), "a time in the range of its type")
         }
+        (LogicalType::Date, ..) if input.is_text() => (parse_date(&input.text()?), "a date such as 2030-01-31"),
         _ => return input.integer(),
     };
-    let units = i64::try_from(nanoseconds / unit)
-        .ok()
-        .filter(|_| nanoseconds % unit == 0);
-    units.ok_or_else(|| input.type_mismatch(&format!("a time in whole units of {unit} ns")))
+    let units = units.and_then(|units| i64::try_from(units).ok());
+    units.ok_or_else(|| input.type_mismatch(wanted))
 }
 
 /// Encodes the unscaled value in the shortest two's complement form.
-fn encode_decimal(input: JsonInput<'_>, scale: usize, limit: Option<LogicalConstraint>) -> Result<Vec<u8>> {
+fn encode_decimal(
+    input: JsonInput<'_>,
+    scale: usize,
+    limit: Option<LogicalConstraint>,
+    budget: &mut WorkBudget,
+) -> Result<Vec<u8>> {
     let unscaled = input.scaled_integer(scale);
     let unscaled =
         unscaled.ok_or_else(|| input.type_mismatch(&format!("a number with at most {scale} decimal places")))?;
     if let Some(LogicalConstraint::Precision(digits)) = limit
-        && unscaled
-            .unsigned_abs()
-            .checked_ilog10()
-            .is_some_and(|log| u64::from(log) >= digits)
+        && unscaled.trim_start_matches(['-', '0']).len() as u64 > digits
     {
         return Err(input.type_mismatch(&format!("a number with precision {digits} and scale {scale}")));
     }
-    let spare = (unscaled ^ (unscaled >> 127)).leading_zeros() - 1;
-    Ok(unscaled.to_be_bytes()[spare as usize / 8..].to_vec())
-}
-
-/// Whether a big-endian two's complement integer has at most `digits` decimal digits.
-fn fits_precision(bytes: &[u8], mut digits: u64, budget: &mut WorkBudget) -> Result<bool> {
-    let mut magnitude = bytes.to_vec();
-    if bytes.first().is_some_and(|first| *first >= 0x80) {
-        let mut carry = true;
-        for byte in magnitude.iter_mut().rev() {
-            (*byte, carry) = (!*byte).overflowing_add(carry.into());
-        }
-    }
-    while magnitude.iter().any(|byte| *byte != 0) {
-        if digits == 0 {
-            return Ok(false);
-        }
-        budget.spend(magnitude.len() as u64)?;
-        // Long division by at most 10^16, so that a remainder and the next byte fit in 64 bits.
-        let step = digits.min(16);
-        let (divisor, mut remainder) = (10_u64.pow(step as u32), 0);
-        for byte in &mut magnitude {
-            let dividend = remainder << 8 | u64::from(*byte);
-            (*byte, remainder) = ((dividend / divisor) as u8, dividend % divisor);
-        }
-        digits -= step;
-    }
-    Ok(true)
+    decimal::bytes_of(&unscaled, budget)
 }
 
 fn is_uuid(text: &str) -> bool {

@@ -4,11 +4,13 @@
 mod canonical;
 mod compatibility;
 mod connect;
+mod decimal;
 mod decode;
 mod encode;
 mod flaws;
 mod legacy_format;
 mod parse;
+mod stored;
 
 use std::collections::HashMap;
 
@@ -61,6 +63,18 @@ enum LogicalType {
     Decimal(usize),
 }
 
+impl LogicalType {
+    /// The integers that stand for `-infinity` and `infinity`. Producers use them for "always", and as times they would
+    /// lie outside the range of a column.
+    fn infinities(self) -> Option<[i64; 2]> {
+        match self {
+            LogicalType::Date => Some([i32::MIN.into(), i32::MAX.into()]),
+            LogicalType::Timestamp(1_000..) => Some([i64::MIN, i64::MAX]),
+            _ => None,
+        }
+    }
+}
+
 /// A constraint that a logical type puts on its underlying type. Readers that support the logical type fail on values
 /// that violate it.
 #[derive(Clone, Copy)]
@@ -89,6 +103,18 @@ struct Field {
 }
 
 impl Type {
+    fn logical(&self) -> LogicalType {
+        match self {
+            Type::Int(logical) | Type::Long(logical) | Type::Bytes(logical) | Type::Fixed(_, _, logical) => *logical,
+            _ => LogicalType::None,
+        }
+    }
+
+    /// Whether its JSON is base64.
+    fn is_binary(&self) -> bool {
+        matches!(self, Type::Bytes(_) | Type::Fixed(..)) && !matches!(self.logical(), LogicalType::Decimal(_))
+    }
+
     fn name(&self) -> Option<&Name> {
         match self {
             Type::Record(name, _) | Type::Enum { name, .. } | Type::Fixed(name, ..) => Some(name),

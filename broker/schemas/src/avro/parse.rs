@@ -18,7 +18,7 @@ use crate::{Invalid, Source};
 /// Maximum length of a name or namespace.
 const MAX_NAME_BYTES: usize = 512;
 /// Decimals with a larger scale are rendered as bytes.
-const MAX_SCALE: u64 = 38;
+const MAX_SCALE: u64 = 1000;
 
 type Object = Map<String, Value>;
 

@@ -4,7 +4,7 @@
 //! The stored text is printed from the file's [`syntax`], by [`rewrite`] and [`canonical`].
 //!
 //! A payload starts with the index path of its message type in the file. [`validate`] and [`decode`] read payloads,
-//! [`encode`] writes them, and [`compatibility`] compares two files.
+//! [`encode`] and [`update`] write them, and [`compatibility`] compares two files.
 
 mod canonical;
 mod compatibility;
@@ -17,6 +17,7 @@ mod options;
 mod print;
 mod rewrite;
 mod syntax;
+mod update;
 mod validate;
 mod well_known;
 mod wire_value;
@@ -25,7 +26,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use prost_reflect::FileDescriptor;
+use prost_reflect::{FileDescriptor, MessageDescriptor};
 
 use crate::schema::SchemaTextForms;
 use crate::{Invalid, Source};
@@ -35,8 +36,9 @@ const SOURCE_CODE_INFO: u32 = 9;
 /// Estimated memory per message type, including imported types.
 const MEMORY_PER_MESSAGE_TYPE: usize = 16 << 10;
 
-/// A compiled file with its imports, and whether it needed [`lenient`] compilation.
-pub(crate) struct Proto(FileDescriptor, bool);
+/// A compiled file with its imports, whether it needed [`lenient`] compilation, and its only top-level message that no
+/// other message uses.
+pub(crate) struct Proto(FileDescriptor, bool, Option<MessageDescriptor>);
 
 impl Proto {
     pub(crate) fn parse(text: &str, sources: &[Source<'_>]) -> Result<(Self, SchemaTextForms), Invalid> {
@@ -76,7 +78,8 @@ impl Proto {
                 canonical,
                 text,
             };
-            Ok((Proto(file, !is_strict), forms))
+            let outer = encode::outer_message(&file);
+            Ok((Proto(file, !is_strict, outer), forms))
         };
         // The Protobuf libraries can panic on malformed descriptors from untrusted clients.
         let parsed = std::panic::catch_unwind(parse);

@@ -77,7 +77,12 @@ fn read_index_path(payload: &mut &[u8]) -> Result<Vec<usize>> {
     }
 }
 
-fn check_message(desc: &MessageDescriptor, mut bytes: &[u8], budget: &mut WorkBudget, depth: usize) -> Result<()> {
+pub(super) fn check_message(
+    desc: &MessageDescriptor,
+    mut bytes: &[u8],
+    budget: &mut WorkBudget,
+    depth: usize,
+) -> Result<()> {
     let (depth, is_proto2) = (
         checked_next_depth(depth)?,
         desc.parent_file().syntax() == Syntax::Proto2,

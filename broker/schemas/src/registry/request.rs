@@ -68,7 +68,7 @@ impl Request {
             .map(|(_, value)| value.as_str())
     }
 
-    pub(super) fn query_flag(&self, flag: &str) -> bool {
+    pub fn query_flag(&self, flag: &str) -> bool {
         self.query_values(flag).any(|value| value.eq_ignore_ascii_case("true"))
     }
 

@@ -136,6 +136,11 @@ impl State {
         self.versions(subject, true).map(|(_, it)| it.id)
     }
 
+    /// The schema id of a subject's latest version.
+    pub fn latest_id(&self, subject: &str) -> Option<i32> {
+        self.versions(subject, false).next_back().map(|(_, it)| it.id)
+    }
+
     fn insert_version(&mut self, subject: &str, version: i32, id: i32, value: &Value) {
         let Ok(definition) = SchemaDefinition::deserialize(value) else {
             return;

@@ -106,7 +106,32 @@ impl<'v> Values<'v> {
         self.with_schema(value, None, Schema::to_json)
     }
 
-    /// Decodes a value to a table row. Its schema may belong to any subject.
+    /// Decodes a value to a table's row, as a consumer with the schema `reader` sees it. See [`State::latest_id`].
+    pub fn resolved_row_of(&mut self, reader: Option<i32>, value: &[u8]) -> Result<String, ValueError> {
+        self.resolve(reader, value, true)
+    }
+
+    /// Like [`Values::resolved_row_of`] for any value.
+    pub fn resolved_json_of(&mut self, reader: Option<i32>, value: &[u8]) -> Result<String, ValueError> {
+        self.resolve(reader, value, false)
+    }
+
+    fn resolve(&mut self, reader: Option<i32>, value: &[u8], is_row: bool) -> Result<String, ValueError> {
+        let (id, _) = framed(value).ok_or(ValueError::NotFramed)?;
+        let reader = reader
+            .filter(|reader| *reader != id)
+            .map(|reader| self.schema(reader, None));
+        let reader = match reader {
+            // No consumer can be expected to use a schema that does not parse.
+            Some(Err(ValueError::Unparsed(..))) => None,
+            reader => reader.transpose()?,
+        };
+        self.with_schema(value, None, |writer, payload, budget| {
+            writer.resolve(payload, reader.as_deref().unwrap_or(writer), is_row, budget)
+        })
+    }
+
+    /// Decodes a value to a JSON object with its writer's schema alone, which may belong to any subject.
     pub fn row_of(&mut self, value: &[u8]) -> Result<String, ValueError> {
         self.with_schema(value, None, Schema::to_row)
     }
@@ -138,7 +163,18 @@ impl<'v> Values<'v> {
     }
 
     /// Encodes a row with the latest version of `subject`. `previous` is the value that it updates, if any.
-    pub fn value_of(mut self, subject: &str, row: &[u8], previous: Option<&[u8]>) -> Result<Vec<u8>, ValueError> {
+    pub fn value_of(self, subject: &str, row: &[u8], previous: Option<&[u8]>) -> Result<Vec<u8>, ValueError> {
+        self.encode(subject, row, previous, true)
+    }
+
+    /// Like [`Values::value_of`]. Unless `is_update`, a changed row replaces `previous` with its unknown fields.
+    pub fn encode(
+        mut self,
+        subject: &str,
+        row: &[u8],
+        previous: Option<&[u8]>,
+        is_update: bool,
+    ) -> Result<Vec<u8>, ValueError> {
         let latest = self.state.versions(subject, false).next_back();
         let (_, latest) = latest.ok_or_else(|| ValueError::NoVersion(subject.to_owned()))?;
         let (id, rules) = (latest.id, latest.stored.definition.rule_set.as_ref());
@@ -147,12 +183,24 @@ impl<'v> Values<'v> {
             return Err(ValueError::HasRules(id));
         }
         let schema = self.schema(id, None)?;
+        let previous = match previous.map(|value| self.row_of(value)) {
+            Some(Err(error @ ValueError::TakesLonger)) => return Err(error),
+            Some(Err(error @ ValueError::Unknown { .. })) if is_update => return Err(error),
+            // Replacing a row is how an invalid one is repaired.
+            Some(Err(_)) => {
+                if !self.is_inline {
+                    self.budget = WorkBudget::for_bytes(row.len());
+                }
+                None
+            }
+            _ => previous,
+        };
         let previous = match previous.and_then(framed) {
             Some((id, payload)) => Some((self.schema(id, None)?, payload)),
             None => None,
         };
         let previous = previous.as_ref().map(|(schema, payload)| (&**schema, *payload));
-        let payload = schema.payload_of(row, previous, &mut self.budget);
+        let payload = schema.encode(row, previous, is_update, &mut self.budget);
         let payload = payload.map_err(|error| self.value_error(id, error))?;
         Ok([&[0][..], &id.to_be_bytes(), &payload].concat())
     }

@@ -14,7 +14,7 @@ use crate::table::Table;
 
 impl Table {
     /// Indexes the rows in the catch-all range by their values. The index must be built.
-    pub(crate) async fn reindex_catch_all(&self, kind: &IndexKind) -> Result<()> {
+    pub(crate) async fn reindex_catch_all(self: &Arc<Self>, kind: &IndexKind) -> Result<()> {
         if !self.layout.by_schema {
             return Ok(());
         }
@@ -22,11 +22,15 @@ impl Table {
             return Ok(());
         };
         let mut rest = Some(catch_all_range());
-        while rest.is_some() {
+        while rest.is_some() && !definition.is_outdated() {
             for (hash, _) in self.read_index_entries(kind, &mut rest, false)? {
                 self.reindex_row(&definition, hash)?;
             }
             yield_now().await;
+        }
+        if definition.is_outdated() {
+            // The schema that a row has waited for is the new latest one.
+            self.build_index(kind).await?;
         }
         Ok(())
     }
@@ -38,6 +42,9 @@ impl Table {
             Ok(None) | Err(Error::Decode { .. }) => return Ok(()),
             Err(error) => return Err(error),
         };
+        if definition.is_outdated() {
+            return Ok(());
+        }
         let entries = definition.entries(&self.layout.keys, hash, &row.key, &row.value);
         let catch_all = [CATCH_ALL_PREFIX, &hash.to_bytes()[..]].concat();
         let mut list = self.indexes.list.write();

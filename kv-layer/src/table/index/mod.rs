@@ -7,6 +7,7 @@
 pub(super) mod duplicates;
 mod eviction;
 pub(super) mod key_order;
+mod latest_schema;
 pub(super) mod lookup;
 mod missing_schema;
 mod saved;
@@ -102,6 +103,8 @@ struct IndexDefinition {
     /// When it was last used, by the monotonic clock.
     used_ms: AtomicU64,
     codec: Option<SchemaCodec>,
+    /// The id of the schema that reads the rows for this index.
+    schema_id: Option<i32>,
 }
 
 impl IndexDefinition {
@@ -115,6 +118,7 @@ impl IndexDefinition {
             filled: AtomicUsize::new(0),
             used_ms: AtomicU64::new(0),
             codec: None,
+            schema_id: None,
         }
     }
 
@@ -124,7 +128,7 @@ impl IndexDefinition {
             IndexKind::Keys => vec![encode::key(&keys.place(&keys.shown(key.clone())))],
             IndexKind::Fields(index) => {
                 // If the schema is unknown, no fields are found: see [`missing_schema`].
-                let json = self.codec.as_ref().and_then(|it| it.try_decode(value));
+                let json = self.codec.as_ref().and_then(|it| it.try_decode(self.schema_id, value));
                 let found = self.picker.pick(json.as_deref().unwrap_or(value)).unwrap_or_default();
                 debug_assert!(
                     json.is_some() || !has_schema_header(value) || found.is_empty(),
@@ -204,6 +208,7 @@ impl Table {
 
     /// Waits until an index is ready, and builds it if necessary.
     pub(crate) async fn build_index(self: &Arc<Self>, kind: &IndexKind) -> Result<()> {
+        self.drop_outdated_index(kind);
         let (mut built, to_build) = self.begin_index_build(kind)?;
         if let Some(definition) = to_build {
             let (table, defined) = (self.clone(), definition.clone());
@@ -306,6 +311,7 @@ impl Table {
         let (sender, built) = watch::channel(None);
         let definition = Arc::new(IndexDefinition {
             codec: self.schema_codec().filter(|_| *kind != IndexKind::Keys),
+            schema_id: self.schema_id_for(kind),
             ..IndexDefinition::new(kind)
         });
         self.mark_index_used(&definition.used_ms);
@@ -418,7 +424,7 @@ impl Table {
         let list = self.indexes.list.read();
         let index = list.iter().find(|index| index.definition.kind == *kind);
         // A dropped index may be in the middle of a rebuild.
-        let index = index.filter(|index| index.is_built());
+        let index = index.filter(|index| index.is_built() && !index.definition.is_outdated());
         let index = index.ok_or_else(|| index_dropped_error(kind))?;
         self.mark_index_used(&index.definition.used_ms);
         let visit = |entry: &[u8], offset| {

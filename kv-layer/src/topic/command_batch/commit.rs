@@ -28,10 +28,18 @@ impl CommandBatch {
         if let Some(tables) = self.tables.as_ref().filter(|tables| tables.layout.by_schema)
             && let Some(by_schema) = self.catalog.schema_codec(&tables.name)
         {
+            let read: HashSet<_> = self.read_set.iter().map(|(key, _)| key).collect();
+            let distributed = self.json.as_ref().filter(|_| self.snapshot.is_some());
+            let distributed = distributed.map(|topic| topic.clone().apart());
             for write in &mut self.writes {
                 let Some(row) = write.value.clone() else { continue };
                 let key = tables.layout.keys.shown(write.key.clone());
-                write.value = Some(Box::pin(by_schema.encode(&key, row, None)).await?);
+                let before = match &distributed {
+                    Some(topic) => Box::pin(topic.stored_value(&key)).await?,
+                    None => tables.table_for_key(&write.key)?.1.stored_value(&write.key)?,
+                };
+                let is_update = read.contains(&write.key);
+                write.value = Some(Box::pin(by_schema.encode(&key, row, before, is_update)).await?);
                 if let Ok((_, table)) = tables.table_for_key(&write.key) {
                     table.check_size(write)?;
                 }

@@ -56,6 +56,10 @@ impl Cluster {
                 Request::Released(id, key) => self.await_locks(id.into(), key.as_deref()).await.map(Response::Epoch),
                 Request::EndRows(id, key) => self.expire_rows(id.into(), key.as_deref()).await,
                 Request::Get(id, key) => self.handle_get(id.into(), &key).await.map(Response::Row),
+                Request::StoredValue(id, key) => {
+                    let value = self.table_by_id(id.into()).await?.stored_value(&key)?;
+                    Ok(Response::StoredValue(value.map(Blob)))
+                }
                 Request::Values(id, query) => self
                     .handle_unique_value_query(id.into(), &query)
                     .await

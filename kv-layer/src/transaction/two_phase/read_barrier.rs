@@ -132,6 +132,17 @@ impl Cluster {
         }
     }
 
+    /// Like [`Table::stored_value`], on the partition's leader.
+    pub(crate) async fn stored_value(self: &Arc<Self>, id: GroupId, key: Blob) -> Result<Option<Blob>> {
+        match self
+            .call_with_retries(id, &Request::StoredValue(id.into(), key))
+            .await?
+        {
+            Response::StoredValue(value) => Ok(value),
+            _ => Err(unexpected_response()),
+        }
+    }
+
     pub(super) async fn handle_get(&self, id: GroupId, key: &[u8]) -> Result<Option<FoundRow>> {
         let table = self.table_by_id(id).await?;
         table.read_barrier(Some(key)).await.map_err(into_retriable)?;

@@ -84,12 +84,17 @@ struct IndexToSave {
 impl Table {
     /// A hash of everything besides the log on which an index's entries depend.
     fn index_fingerprint(&self, over: &IndexKind) -> IndexFingerprint {
+        self.fingerprint_with_schema(over, self.schema_id_for(over))
+    }
+
+    fn fingerprint_with_schema(&self, over: &IndexKind, schema_id: Option<i32>) -> IndexFingerprint {
         let (kind, collations) = match over {
             IndexKind::Keys => ("keys", String::new()),
             IndexKind::Fields(index) => ("fields", index.collations()),
         };
         let text = format!("{kind}\n{over}\n{}{collations}", self.layout);
-        let all = [&self.keydir.secret()[..], text.as_bytes()].concat();
+        let schema = schema_id.map_or_else(String::new, |id| format!("\nschema {id}"));
+        let all = [&self.keydir.secret()[..], text.as_bytes(), schema.as_bytes()].concat();
         IndexFingerprint(XxHash3_128::oneshot(&all))
     }
 
@@ -160,7 +165,7 @@ impl Table {
             } else {
                 len
             };
-            let identity = self.index_fingerprint(&definition.kind);
+            let identity = self.fingerprint_with_schema(&definition.kind, definition.schema_id);
             let is_due = len >= MIN_ENTRIES_TO_SAVE
                 && (!is_full_save || size <= MAX_FULL_SAVE_BYTES)
                 && saves.records_since_save(identity, &self.reader, applied) >= MIN_ENTRIES_TO_SAVE.max(len / ratio);
@@ -188,7 +193,7 @@ impl Table {
 
     /// Loads a new index from its file. Returns the offset from which records must be indexed again.
     fn load_saved_index(&self, definition: &Arc<IndexDefinition>) -> Option<i64> {
-        let identity = self.index_fingerprint(&definition.kind);
+        let identity = self.fingerprint_with_schema(&definition.kind, definition.schema_id);
         let unusable = |reason: &str| {
             let (partition, index) = (&self.partition, &definition.kind);
             tracing::warn!(target: LOG_TARGET, %partition, %index, reason, "cannot load a saved index; rebuilding it");
