@@ -52,8 +52,6 @@ pub use model::{
 pub use query::PointReader;
 pub use query::{Keys, Matches, merge_pages};
 pub use runtime::{Task, block_on, yield_now};
-#[doc(hidden)]
-pub use store::columns_of;
 pub use store::{
     Decided, EarlierAttempt, Layout, MAX_BYTES_TOGETHER, MAX_KEY_BYTES, Memory, OnlyIf, Outcome, ReadSet, Row,
     SECRET_LEN, SchemaError, Schemas, UniqueState, UniqueValues, ValueCheck, Write, WriteId, check_change,
@@ -62,6 +60,8 @@ pub use store::{
 pub use store::{RowBlock, VIEW_CHECKPOINT_KEY, VIEW_SETTING, check_view_change, is_view, view_is_read_only};
 #[doc(hidden)]
 pub use store::{VIEW_OWNER_SETTINGS, redact_view_reason};
+#[doc(hidden)]
+pub use store::{columns_of, enforced_columns};
 #[doc(hidden)]
 pub use table::TOO_FEW_REPLICAS;
 pub use table::{Network, RpcError, Scan, Search, Table, Walk};

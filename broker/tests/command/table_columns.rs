@@ -44,9 +44,10 @@ fn changes_are_checked_against_the_current_rows() {
     check(
         &broker,
         &["--set", "at date"],
-        0,
+        1,
         "at is not a valid date in 1 of 2 rows, such as key 2",
     );
+    check(&broker, &["--set", "at date", "--no-strict"], 0, "not a valid date");
     check(
         &broker,
         &["--primary-key", "id", "--dry-run"],
@@ -63,11 +64,43 @@ fn changes_are_checked_against_the_current_rows() {
         "{}",
         refused.err
     );
-    assert_eq!(declaration(&broker), "id bigint, at date");
+    assert_eq!(declaration(&broker), "lenient (id bigint, at date)");
     check(&broker, &["--drop", "at", "--strict"], 0, "");
     assert_eq!(declaration(&broker), "strict (id bigint)");
     check(&broker, &["--clear"], 0, "");
     assert_eq!(declaration(&broker), "");
+}
+
+#[test]
+fn declared_columns_reject_unfit_rows_on_every_write_path() {
+    let broker = start(&[]);
+    let columns = "id bigint primary key, total numeric not null";
+    broker.ok(&["kv", "create", "t", "--columns", columns, "--key-type", "string"], "");
+    broker.ok(&["kv", "put", "t", "1", r#"{"id":1,"total":1.50}"#], "");
+    for (key, row) in [
+        ("2", r#"{"id":2,"total":null}"#),
+        ("2", r#"{"id":2,"total":"1,50"}"#),
+        ("2", r#"{"id":1,"total":1}"#),
+        ("2", r#"{"total":1}"#),
+        ("01", r#"{"id":1,"total":1}"#),
+    ] {
+        let write = format!(r#""key":"{key}","put":{row}}}]}}"#);
+        for (request, body) in [
+            (format!("PUT /kv/t/{key}"), row.to_owned()),
+            ("POST /kv/t".to_owned(), format!(r#"{{"writes":[{{{write}"#)),
+            ("POST /kv".to_owned(), format!(r#"{{"writes":[{{"topic":"t",{write}"#)),
+        ] {
+            let refused = http(&broker, &request, &[], &body).body;
+            assert!(refused.contains("column"), "{request} {body}: {refused}");
+        }
+        let produced = broker.run(&["produce", "t", "-K", ":"], format!("{key}:{row}\n").as_bytes());
+        assert!(
+            String::from_utf8_lossy(&produced.stderr).contains("column"),
+            "{key}:{row}"
+        );
+    }
+    assert_eq!(http(&broker, "PATCH /kv/t/1", &[], r#"{"total":null}"#).status, 400);
+    assert_eq!(http(&broker, "GET /kv/t?count", &[], "").json(), json!({"count": 1}));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use model::columns::{Columns, SETTING};
 use node::metadata::image::{Image, ResourceType};
 use parking_lot::RwLock;
 
-use super::indexes_of;
+use super::{indexes_of, uses_schema};
 
 /// The cache is cleared when the texts of its declarations exceed this size.
 const MAX_CACHED_BYTES: usize = 4 << 20;
@@ -30,6 +30,11 @@ pub fn columns_of(image: &Image, topic: &str) -> Option<Arc<Columns>> {
     }
     *bytes += text.len();
     Some(parsed.entry(text.clone()).or_insert(columns).clone())
+}
+
+/// The columns against which a table checks its rows. With `kv.value=schema`, the schemas decide instead.
+pub fn enforced_columns(image: &Image, topic: &str) -> Option<Arc<Columns>> {
+    columns_of(image, topic).filter(|it| it.is_enforced() && !uses_schema(image.overrides(ResourceType::Topic, topic)))
 }
 
 /// The listed indexes, and the typed form of each unique one as a second constraint. A change of the declaration adds or drops only

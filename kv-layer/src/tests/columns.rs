@@ -203,7 +203,8 @@ fn run(seed: u64, _: bool) -> u64 {
             0 => {
                 let declaration;
                 (declaration, unit) = DECLARATIONS[random.random_range(0..3)];
-                broker.set("kv.columns", declaration);
+                let lenient = format!("lenient ({declaration})");
+                broker.set("kv.columns", if declaration.is_empty() { "" } else { &lenient });
             }
             1 => {
                 is_indexed = random.random_bool(0.8);
@@ -269,7 +270,7 @@ fn only_small_reads_of_a_built_index_are_cached() {
                 .put(id.to_string().as_bytes(), row.into(), model::Precondition::None),
         );
     }
-    broker.set("kv.columns", "id bigint primary key");
+    broker.set("kv.columns", "lenient (id bigint primary key)");
     let find = |condition: &str| Find::all(condition.parse().unwrap());
     let cached = |condition| {
         broker
@@ -310,7 +311,7 @@ fn a_unique_index_follows_the_declaration_and_always_rejects_equal_spellings() {
     broker.set("kv.indexes", "n:unique");
     assert_eq!(broker.unique_state(), UniqueState::Ready);
 
-    broker.set("kv.columns", "n numeric");
+    broker.set("kv.columns", "lenient (n numeric)");
     assert!(is_taken(&broker, "1"));
     assert!(matches!(broker.unique_state(), UniqueState::Failed(rows) if rows.contains("'a'") && rows.contains("'b'")));
     assert!(is_taken(&broker, "1"));
@@ -332,7 +333,7 @@ fn strict_columns_apply_after_a_change_and_after_a_restart() {
     let (disk, row) = (SimulatedDisk::new(0), r#"{"n":"many"}"#);
     let mut broker = Broker::start(&disk);
     broker.put("a", row).unwrap();
-    for (columns, is_valid) in [("strict (n int)", false), ("n int", true)] {
+    for (columns, is_valid) in [("strict (n int)", false), ("lenient (n int)", true), ("n int", false)] {
         broker.set("kv.columns", columns);
         assert_eq!(broker.put("a", row).is_ok(), is_valid, "{columns}");
         broker = broker.restart(&disk);

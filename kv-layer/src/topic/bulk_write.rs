@@ -27,7 +27,7 @@ impl Topic {
         if tables.layout.partitions == 1 {
             tables.get(0)?;
         }
-        let (columns, mut results) = (self.columns(), vec![Ok(None); rows.len()]);
+        let (columns, mut results) = (self.enforced_columns(), vec![Ok(None); rows.len()]);
         // The writes of each partition, with their positions in `rows`.
         let mut by_partition = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
         for (index, row) in rows.iter().enumerate() {

@@ -7,13 +7,18 @@ use model::columns::Columns;
 use model::{FieldPath, Find, Index};
 
 use super::Topic;
-use crate::store::{all_forms, columns_of};
+use crate::store::{all_forms, columns_of, enforced_columns};
 
 impl Topic {
     /// The table's declared columns, or else those from [`Topic::use_registry_columns`].
     #[doc(hidden)]
     pub fn columns(&self) -> Option<Arc<Columns>> {
         columns_of(&self.tables.node.image(), &self.name).or_else(|| self.registry_columns.clone())
+    }
+
+    /// The columns that new rows must fit.
+    pub(super) fn enforced_columns(&self) -> Option<Arc<Columns>> {
+        enforced_columns(&self.tables.node.image(), &self.name)
     }
 
     /// Makes this handle compare by the types that the node now knows from the registry, and returns whether those are recent.

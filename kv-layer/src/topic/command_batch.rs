@@ -380,7 +380,7 @@ impl CommandBatch {
             table.check_size(&write)?;
         }
         if let Some(json) = &self.json {
-            json.validate(shown, write.value.as_deref(), json.columns().as_deref())?;
+            json.validate(shown, write.value.as_deref(), json.enforced_columns().as_deref())?;
         }
         let bytes = self.bytes + write.size();
         if self.writes.len() >= self.max_writes() || bytes > MAX_BYTES_TOGETHER {

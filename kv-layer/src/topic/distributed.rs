@@ -119,7 +119,7 @@ impl Topic {
             let (id, key, only_if) = register(key, unchanged_precondition(&revision), true)?;
             part_mut(&mut parts, id).reads.push((key, only_if));
         }
-        let columns = self.columns();
+        let columns = self.enforced_columns();
         for (index, write) in commit.writes.into_iter().enumerate() {
             self.validate_write(&write, columns.as_deref())?;
             let (id, key, only_if) = register(write.key, write.only_if, false)?;

@@ -70,7 +70,7 @@ impl Topic {
             let part = parts.entry(partition).or_insert_with(|| TxnPart::of(table));
             part.reads.push((key, partition_precondition(only_if, partition)));
         }
-        let columns = self.columns();
+        let columns = self.enforced_columns();
         for (index, write) in commit.writes.into_iter().enumerate() {
             self.validate_write(&write, columns.as_deref())?;
             let (partition, table, key) = register(&write.key, write.only_if, false)?;

@@ -58,7 +58,7 @@ impl Topic {
         end: End,
     ) -> Result<Option<Revision>> {
         let tables = self.local_partitions_or_create(NeededPartitions::Key(key)).await?;
-        self.validate(key, value.as_deref(), self.columns().as_deref())?;
+        self.validate(key, value.as_deref(), self.enforced_columns().as_deref())?;
         let stored = tables.stored_key(key)?;
         let (partition, table) = tables.table_for_key(&stored)?;
         let Some(condition) = to_only_if(only_if, partition) else {
@@ -82,7 +82,7 @@ impl Topic {
         }
     }
 
-    /// Rejects a value that is not a JSON object, unless the table stores bytes, and a row that violates strict columns.
+    /// Rejects a value that is not a JSON object, unless the table stores bytes, and a row that does not fit `columns`.
     pub(super) fn validate(&self, key: &[u8], value: Option<&[u8]>, columns: Option<&Columns>) -> Result<()> {
         let Some(value) = value else { return Ok(()) };
         if self.values() == Values::Bytes {
@@ -135,7 +135,7 @@ impl Topic {
                 self.validate(
                     key,
                     changed.as_ref().map(|(value, _)| &value[..]),
-                    self.columns().as_deref(),
+                    self.enforced_columns().as_deref(),
                 )?;
                 Ok(changed)
             });

@@ -35,10 +35,10 @@ pub(super) struct ColumnsArgs {
     /// The columns that form the key, separated by commas; an empty list removes the primary key
     #[arg(long, value_name = "NAMES", group = "change")]
     primary_key: Option<String>,
-    /// Reject writes that do not fit
+    /// Reject writes that do not fit, and make `select *` and database exports use only the declared columns and primary key
     #[arg(long, group = "change", conflicts_with = "no_strict")]
     strict: bool,
-    /// Accept writes that do not fit
+    /// Make the declaration lenient: accept writes that do not fit
     #[arg(long, group = "change")]
     no_strict: bool,
     /// Suggest types for the undeclared fields from a sample; changes nothing
@@ -152,7 +152,9 @@ impl ColumnsArgs {
         if let Some(names) = &self.primary_key {
             columns.key = names.split_terminator(',').map(|name| name.trim().to_owned()).collect();
         }
-        columns.is_strict = (columns.is_strict || self.strict) && !self.no_strict;
+        if self.strict || self.no_strict {
+            (columns.is_strict, columns.is_lenient) = (self.strict, self.no_strict);
+        }
         // Parsing validates the result.
         columns.to_string().parse()
     }
@@ -184,6 +186,7 @@ impl Report for ColumnsReport {
             columns,
             key,
             is_strict,
+            is_lenient,
         } = &self.columns;
         Table::of(columns)
             .column("column", |it| Cell::plain(&it.name))
@@ -194,7 +197,9 @@ impl Report for ColumnsReport {
             page.line(Cell::plain(format!("primary key ({})", key.join(", "))));
         }
         if *is_strict {
-            page.line(Cell::plain("strict: a table rejects rows that do not fit"));
+            page.line(Cell::plain("strict: `select *` returns only these columns"));
+        } else if *is_lenient {
+            page.line(Cell::plain("lenient: a table accepts rows that do not fit"));
         }
         page.line(Cell::dim(&self.summary));
     }

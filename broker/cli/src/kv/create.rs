@@ -21,7 +21,7 @@ pub(super) struct CreateArgs {
     /// Column types, such as "id bigint primary key, total numeric(12,2)"; the primary key determines the default key type
     #[arg(long)]
     columns: Option<Columns>,
-    /// Reject writes that do not fit the columns
+    /// Make `select *` and database exports use only the declared columns and primary key
     #[arg(long, requires = "columns")]
     strict: bool,
     /// Key type: string, int, uuid, time, a composite such as string/int, integer or long (as Kafka's serializers write them), or

@@ -104,11 +104,15 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
         added.map_err(|problem| with_hint(problem, "nothing was written; --snapshot-only restores without the log"))?;
     }
     let rows = read.spool.finish()?;
-    // A new table becomes strict only after it has its rows, which may predate the declaration.
+    // A new table enforces its columns only after it has its rows, which may predate the declaration.
     let declared = read.settings.get(SETTING).and_then(|it| it.parse::<Columns>().ok());
     let lenient = declared
-        .filter(|it| it.is_strict)
-        .map(|it| Columns { is_strict: false, ..it });
+        .filter(|it| !it.is_empty() && it.is_enforced())
+        .map(|it| Columns {
+            is_strict: false,
+            is_lenient: true,
+            ..it
+        });
     let topic = match existing {
         Some(log) => log.topic,
         None => {

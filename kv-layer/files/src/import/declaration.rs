@@ -72,10 +72,11 @@ impl Declaration {
         })
     }
 
-    /// Adds the declaration of an exported table. A new table also inherits its key and strictness.
+    /// Adds the declaration of an exported table. A new table also inherits its key and mode.
     pub(super) fn add_exported(&mut self, exported: Columns) {
         if self.is_new && self.given.is_some() && !self.has_source {
             self.columns.is_strict |= exported.is_strict;
+            self.columns.is_lenient |= exported.is_lenient;
             self.columns.key = exported.key;
         }
         self.add_source(exported.columns.into_iter().map(SourceColumn::from).collect());
@@ -131,9 +132,10 @@ impl Declaration {
     /// Writes the declaration to the table's settings, or takes it from them if it cannot change.
     pub(super) fn sync(&mut self, settings: &mut Settings) {
         if self.given.is_none() {
-            // Strictness that comes from a snapshot does not apply to its own rows, which may be older.
+            // A declaration that comes from a snapshot does not apply to its own rows, which may be older.
             self.columns = Columns {
                 is_strict: self.columns.is_strict,
+                is_lenient: self.columns.is_lenient || self.columns.is_empty(),
                 ..declared_columns(settings)
             };
             return;
@@ -151,12 +153,12 @@ impl Declaration {
         }
     }
 
-    /// Adapts the columns to a row. Fails if a strict table would reject it; otherwise may return a warning.
+    /// Adapts the columns to a row. Fails if the table would reject it; otherwise may return a warning.
     pub(super) fn observe(&mut self, key: &[u8], value: &[u8]) -> Result<Option<String>, String> {
         if !self.fallbacks.is_empty() {
             self.apply_fallbacks(value);
         }
-        if self.columns.is_empty() || (!self.columns.is_strict && (self.has_source || self.has_warned)) {
+        if self.columns.is_empty() || (!self.columns.is_enforced() && (self.has_source || self.has_warned)) {
             return Ok(None);
         }
         match self
@@ -165,16 +167,21 @@ impl Declaration {
             .and_then(|()| self.columns.check_key(key, value))
         {
             Ok(()) => Ok(None),
-            Err(problem) if self.columns.is_strict => {
-                Err(format!("{problem}, and the table is strict: correct the row"))
-            }
+            Err(problem) if self.columns.is_enforced() && !self.is_inferred() => Err(format!(
+                "{problem}: correct the row, or make the table's columns lenient"
+            )),
             Err(problem) => {
-                self.has_warned = true;
+                (self.columns.is_lenient, self.has_warned) = (true, true);
                 Ok(Some(format!(
-                    "{problem}; such rows were kept, because the table is not strict"
+                    "{problem}; such rows were kept, and the table's columns are lenient"
                 )))
             }
         }
+    }
+
+    /// Whether a new table has only the source's columns, which must accept all of that source's rows.
+    fn is_inferred(&self) -> bool {
+        self.is_new && !self.columns.is_strict && self.given.as_ref().is_some_and(Columns::is_empty)
     }
 
     fn apply_fallbacks(&mut self, row: &[u8]) {

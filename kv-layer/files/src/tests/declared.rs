@@ -194,15 +194,15 @@ fn csv_cells_follow_the_declared_types() {
 }
 
 #[test]
-fn only_a_strict_table_rejects_rows() {
+fn only_a_lenient_table_accepts_rows_that_do_not_fit() {
     let columns = "id integer primary key, day date not null";
     for row in [r#""id":2,"day":"soon""#, r#""id":2"#, r#""id":3,"day":0"#] {
         let text = format!("{{\"_key\":\"1\",\"id\":1,\"day\":0}}\n{{\"_key\":\"2\",{row}}}");
-        let (rows, notes) = lines_of(import(Some(columns), "", &[], &text)).unwrap();
+        let (rows, notes) = lines_of(import(Some(&format!("lenient ({columns})")), "", &[], &text)).unwrap();
         assert!(rows.len() == 2 && notes.starts_with("line 2: "), "{notes}");
-        let problem = lines_of(import(Some(&format!("strict ({columns})")), "", &[], &text)).unwrap_err();
+        let problem = lines_of(import(Some(columns), "", &[], &text)).unwrap_err();
         assert!(
-            problem.starts_with("line 2: ") && problem.contains("strict"),
+            problem.starts_with("line 2: ") && problem.contains("lenient"),
             "{problem}"
         );
     }

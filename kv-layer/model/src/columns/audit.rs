@@ -17,10 +17,11 @@ pub struct Audit {
 }
 
 impl Audit {
-    /// Returns `None` if `after` requires nothing new. A declaration that becomes strict is checked in full.
+    /// Returns `None` if `after` requires nothing new. A declaration that becomes stricter is checked in full.
     pub fn of_change(before: &Columns, after: &Columns) -> Option<Self> {
         let mut added = after.clone();
-        if before.is_strict || !after.is_strict {
+        let is_stricter = after.is_strict && !before.is_strict || after.is_enforced() && !before.is_enforced();
+        if !is_stricter {
             let is_unchanged = |name: &String| before.get(name) == after.get(name);
             if before.key == after.key && after.key.iter().all(is_unchanged) {
                 added.key.clear();

@@ -6,7 +6,7 @@ use super::{Column, Columns, Scalar, quoted};
 use crate::{KeyFormat, Result};
 
 impl Columns {
-    /// Adds these columns, or replaces those of the same name. Also takes their primary key and `strict`, if they have them.
+    /// Adds these columns, or replaces those of the same name. Also takes their primary key and mode, if they have them.
     pub fn set(&mut self, other: &Columns) -> Result<()> {
         for column in &other.columns {
             match self.columns.iter_mut().find(|it| it.name == column.name) {
@@ -17,7 +17,9 @@ impl Columns {
         if !other.key.is_empty() {
             self.key.clone_from(&other.key);
         }
-        self.is_strict |= other.is_strict;
+        if other.is_strict || other.is_lenient {
+            (self.is_strict, self.is_lenient) = (other.is_strict, other.is_lenient);
+        }
         self.validate()
     }
 
@@ -37,7 +39,7 @@ impl Columns {
     /// two conflict, or if that edit has removed the declaration or changed its strictness.
     #[doc(hidden)]
     pub fn rebase(&self, base: &Columns, current: &Columns) -> Option<Columns> {
-        if current.is_empty() || current.is_strict != base.is_strict {
+        if current.is_empty() || (current.is_strict, current.is_lenient) != (base.is_strict, base.is_lenient) {
             return None;
         }
         let mut columns = Vec::new();
@@ -49,6 +51,7 @@ impl Columns {
             columns,
             key: merge_three_way(&base.key, &self.key, &current.key)?.clone(),
             is_strict: self.is_strict,
+            is_lenient: self.is_lenient,
         };
         // Parsing validates the result.
         rebased.to_string().parse().ok()

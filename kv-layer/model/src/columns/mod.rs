@@ -37,8 +37,10 @@ pub struct Columns {
     pub columns: Vec<Column>,
     /// The columns that form the record key, in key order.
     pub key: Vec<String>,
-    /// Whether the list is written `strict (…)`: a table then rejects rows that do not fit.
+    /// Whether the list is written `strict (…)`: it then describes the whole table, so `select *` returns no other field.
     pub is_strict: bool,
+    /// Whether the list is written `lenient (…)`: a table then accepts rows that do not fit. `is_strict` overrides it.
+    pub is_lenient: bool,
 }
 
 /// A top-level field and its type.
@@ -67,6 +69,11 @@ impl Columns {
     /// Whether nothing is declared.
     pub fn is_empty(&self) -> bool {
         self.columns.is_empty()
+    }
+
+    /// Whether a table rejects the rows that do not fit.
+    pub fn is_enforced(&self) -> bool {
+        self.is_strict || !self.is_lenient
     }
 
     /// The column with this name.
@@ -193,7 +200,8 @@ impl FromStr for Columns {
             return Ok(columns);
         }
         columns.is_strict = lexer.consume_phrase("strict (");
-        let is_enclosed = columns.is_strict || lexer.consume_symbol("(");
+        columns.is_lenient = !columns.is_strict && lexer.consume_phrase("lenient (");
+        let is_enclosed = columns.is_strict || columns.is_lenient || lexer.consume_symbol("(");
         columns.parse_item(&mut lexer)?;
         while lexer.consume_symbol(",") {
             columns.parse_item(&mut lexer)?;
@@ -220,8 +228,9 @@ impl fmt::Display for Columns {
             let names: Vec<_> = self.key.iter().map(|name| quoted(name)).collect();
             items.push(format!("primary key ({})", names.join(", ")));
         }
-        if self.is_strict && !items.is_empty() {
-            return write!(f, "strict ({})", items.join(", "));
+        if (self.is_strict || self.is_lenient) && !items.is_empty() {
+            let mode = if self.is_strict { "strict" } else { "lenient" };
+            return write!(f, "{mode} ({})", items.join(", "));
         }
         f.write_str(&items.join(", "))
     }

@@ -87,17 +87,30 @@ fn record_key(values: &[Found<'_>]) -> Option<Vec<u8>> {
     join_key(&Vec::from_iter(texts.iter().map(String::as_str)))
 }
 
+/// Describes the one spelling that a value has in a key, if `text` is another.
+fn other_key_spelling(value: &Datum<'_>, text: &str) -> Option<&'static str> {
+    match value {
+        Datum::Int(number) if *text != number.to_string() => Some("as plain digits, without leading zeros"),
+        Datum::Uuid(_) => {
+            let is_canonical =
+                |(at, byte): (usize, u8)| (byte == b'-') == [8, 13, 18, 23].contains(&at) && !byte.is_ascii_uppercase();
+            (!text.bytes().enumerate().all(is_canonical)).then_some("in lower case, with the usual hyphens")
+        }
+        _ => None,
+    }
+}
+
 impl Columns {
-    /// Rejects a row of a strict table if it fails [`Columns::check_row`] or [`Columns::check_key`].
+    /// Rejects a row that fails [`Columns::check_row`] or [`Columns::check_key`], unless the declaration is lenient.
     pub fn check_write(&self, key: &[u8], row: &[u8]) -> Result<()> {
-        if !self.is_strict {
+        if !self.is_enforced() {
             return Ok(());
         }
         self.check_row(row)?;
         self.check_key(key, row)
     }
 
-    /// Checks that a row's key columns equal its displayed key.
+    /// Checks that a row's key columns equal its displayed key, so that no other row can have the same values.
     pub fn check_key(&self, key: &[u8], row: &[u8]) -> Result<()> {
         if self.key.is_empty() {
             return Ok(());
@@ -117,6 +130,13 @@ impl Columns {
                 && !ty.scalar.read_text(part).is_some_and(is_same)
             {
                 bail!("column {path} is in the primary key, but its value differs from the row's key");
+            }
+            if let Some(spelling) = ty
+                .scalar
+                .read_text(part)
+                .and_then(|value| other_key_spelling(&value, part))
+            {
+                bail!("column {path} is in the primary key, so the row's key must have it {spelling}");
             }
         }
         Ok(())

@@ -264,6 +264,26 @@ fn strict_rows_must_agree_with_their_key() {
     assert!(!accepts("x", r#"{"a":"x","n":1}"#) && !accepts("x/y", r#"{"a":"x","n":"y"}"#));
 }
 
+#[test]
+fn two_keys_cannot_spell_the_same_primary_key() {
+    let uuid = "0f8fad5b-d9cb-469f-a165-70867728950e";
+    let (upper, bare) = (uuid.to_uppercase(), uuid.replace('-', ""));
+    for (ty, key, others) in [("bigint", "7", ["07", "7.0"]), ("uuid", uuid, [&*upper, &*bare])] {
+        let accepts = |mode: &str, key: &str| {
+            let columns: Columns = format!("{mode} (id {ty} primary key)").parse().unwrap();
+            columns
+                .check_write(key.as_bytes(), format!(r#"{{"id":"{key}"}}"#).as_bytes())
+                .is_ok()
+        };
+        assert!(accepts("", key));
+        assert!(
+            others
+                .iter()
+                .all(|other| !accepts("", other) && accepts("lenient", other))
+        );
+    }
+}
+
 const DECIMAL: &str = "-?(0|[19][019]{0,24})(\\.[019]{1,24})?(e-?[0-9])?";
 
 proptest! {

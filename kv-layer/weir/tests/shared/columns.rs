@@ -61,9 +61,9 @@ pub(crate) async fn every_condition_compares_by_declared_type(db: Weir) {
 pub(crate) async fn strict_table_rejects_unfit_writes_and_keeps_its_rows(db: Weir) {
     let (bills, unfit) = (db.collection::<Bill>(), bill(2, "1.234"));
     bills.put(&bill(1, "0")).await.unwrap();
-    declare(&db, "id int primary key, total numeric(5,2)").await;
+    declare(&db, "lenient (id int primary key, total numeric(5,2))").await;
     bills.put(&bill(1, "free")).await.unwrap();
-    declare(&db, "strict (id int primary key, total numeric(5,2))").await;
+    declare(&db, "id int primary key, total numeric(5,2)").await;
     let transaction = db.begin();
     transaction.collection::<Bill>().put(&unfit).await.unwrap();
     for error in [

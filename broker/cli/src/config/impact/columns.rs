@@ -11,7 +11,7 @@ use super::Impact;
 use crate::cluster_args::ClusterArgs;
 use crate::kv::existing_rows::ExistingRows;
 
-/// Misfits need consent only under `strict`, where they can no longer be written back unchanged.
+/// Misfits need consent only where the columns are enforced, because they can no longer be written back unchanged.
 pub(super) async fn assess(
     cluster: &Arc<Cluster>,
     args: &ClusterArgs,
@@ -21,6 +21,9 @@ pub(super) async fn assess(
     impact: &mut Impact,
 ) {
     let indexes = after.get("kv.indexes").and_then(|list| Index::list(list).ok());
+    let has = |name: &str, value: &str| after.get(name).is_some_and(|it| it.trim().eq_ignore_ascii_case(value));
+    let is_view = after.get("weir.view").is_some_and(|it| !it.is_empty());
+    let checks_rows = has("kv.enable", "true") && !has("kv.value", "schema") && !is_view;
     let parse = |settings: &Settings| settings.get(SETTING)?.parse::<Columns>().ok();
     let [before, after] = [before, after].map(|settings| parse(settings).unwrap_or_default());
     if before == after {
@@ -41,7 +44,7 @@ pub(super) async fn assess(
             .misfits(&before, &after)
             .await
     };
-    let (list, effect) = match after.is_strict {
+    let (list, effect) = match checks_rows && after.is_enforced() {
         true => (
             &mut impact.blockers,
             "these rows stay, but an update must also correct them",

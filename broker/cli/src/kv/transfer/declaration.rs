@@ -74,7 +74,7 @@ pub(in crate::kv) async fn extend(log: &Log, settings: &Settings, is_required: b
     // An import that polls warns only once.
     static WARN_ONCE: Once = Once::new();
     WARN_ONCE.call_once(|| {
-        eprintln!("weir: {problem}\n  the rows are imported; change the types with `weir kv columns {name}`")
+        eprintln!("weir: {problem}\n  the rows are imported if the table accepts them; change the types with `weir kv columns {name}`")
     });
     Ok(())
 }

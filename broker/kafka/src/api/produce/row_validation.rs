@@ -21,7 +21,7 @@ enum RejectionCause {
     Row(SkipReason),
     KeyTooLong,
     InvalidExpires,
-    /// The row violates strict columns.
+    /// The row does not fit the declared columns.
     Columns,
 }
 
@@ -38,7 +38,9 @@ impl RejectionCause {
     fn advice(self, partitioner: KeyPartitioner) -> String {
         match self {
             RejectionCause::Row(reason) => format!("{}: {}", reason.problem(), reason.fix(partitioner)),
-            RejectionCause::Columns => "write rows that fit kv.columns, or declare them without `strict`".to_owned(),
+            RejectionCause::Columns => {
+                "write rows that fit kv.columns, or put `lenient (…)` around the list".to_owned()
+            }
             RejectionCause::KeyTooLong => format!("use keys of at most {MAX_KEY_BYTES} bytes"),
             RejectionCause::InvalidExpires => {
                 "the header `expires` must be milliseconds since 1970: rename it, or set kv.invalid=skip to ignore it"
@@ -70,7 +72,7 @@ pub(super) fn check(
     }
     let (json, layout) = (Picker::new([]), Layout::of(&context.node.image(), &partition.topic));
     let partitioner = layout.key_partitioner();
-    let columns = tables::columns_of(&context.node.image(), &partition.topic).filter(|it| it.is_strict);
+    let columns = tables::enforced_columns(&context.node.image(), &partition.topic);
     let problem = |record: &Record| {
         if settings.row_check == RowCheck::Json
             && let Some(value) = &record.value
@@ -131,7 +133,7 @@ pub(super) fn check(
             .record_rejection(&partition.topic, cause.name(), fix);
     }
     let advice = match columns {
-        Some(_) => "The table has strict columns (kv.columns)",
+        Some(_) => "Rows must fit the table's declared columns (kv.columns)",
         None => "Set kv.invalid=skip on the topic to accept such records without treating them as rows",
     };
     let message = format!(

@@ -145,10 +145,10 @@ async fn duplicate_from_before_table_conversion_skips_row_validation() {
 }
 
 #[tokio::test]
-async fn only_a_strict_table_rejects_rows_that_do_not_fit_its_columns() {
+async fn only_a_lenient_table_accepts_rows_that_do_not_fit_its_columns() {
     let node = TestNode::start(&[]);
     let invalid = ResponseError::InvalidRecord.code();
-    for (topic, mode, unfit) in [("a", "", 0), ("b", "strict", invalid)] {
+    for (topic, mode, unfit) in [("a", "lenient", 0), ("b", "strict", invalid), ("c", "", invalid)] {
         let columns = format!("{mode} (id int primary key, at date)");
         let settings = [
             ("cleanup.policy", "compact"),
