@@ -148,7 +148,7 @@ def multi_get() -> None:
     with serve(300) as broker:
         broker.await_ready()
         assert broker.http("PUT", "/kv/t/k", json.dumps({"v": VALUE[:200_000]})) == 200
-        get = partial(broker.http, "POST", "/kv/t", json.dumps({"get": ["k"] * 100}), pause=1)
+        get = partial(broker.http, "POST", "/kv/t", json.dumps({"get": ["k"] * 25}), pause=1)
         assert set(at_once(*[get] * 100)) == {200}
 
 

@@ -45,6 +45,7 @@ mod skipped_records;
 mod stalls;
 mod table_admin;
 mod table_columns;
+mod table_defaults;
 mod table_service;
 mod table_settings;
 mod tables;

@@ -110,17 +110,12 @@ impl Reply {
                 let rows = rows
                     .iter()
                     .map(|row| row.as_ref().map(|(row, written)| (row, *written)));
-                let mut text = write_rows(rows, values, size, PAGE_BYTES);
+                let mut text = write_rows(rows, values, size);
                 text.extend_from_slice(b"}\n");
                 return text;
             }
             Reply::Page(page) => {
-                let mut text = write_rows(
-                    page.rows.iter().map(|row| Some((row, None))),
-                    page.values,
-                    size,
-                    usize::MAX,
-                );
+                let mut text = write_rows(page.rows.iter().map(|row| Some((row, None))), page.values, size);
                 let mut rest = format!(",\"next\":{}", json!(page.next));
                 rest.extend(
                     page.seen
@@ -209,19 +204,15 @@ impl Reply {
     }
 }
 
-/// Writes `{"rows":[…]`, and stops when the text has reached `max_bytes`.
+/// Writes `{"rows":[…]`.
 fn write_rows<'r>(
     rows: impl Iterator<Item = Option<(&'r KvRow, Option<SystemTime>)>>,
     values: Values,
     size: usize,
-    max_bytes: usize,
 ) -> Vec<u8> {
     let mut text = Vec::with_capacity(size + 64);
     text.extend_from_slice(b"{\"rows\":[");
     for (index, row) in rows.enumerate() {
-        if text.len() >= max_bytes {
-            break;
-        }
         text.extend((index > 0).then_some(b','));
         match row {
             Some((row, written)) => JsonRow::write(&mut text, row, written, values),

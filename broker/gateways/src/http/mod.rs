@@ -6,6 +6,7 @@
 mod cluster;
 mod connection;
 mod login;
+mod multi_get;
 mod request;
 mod response;
 
@@ -33,7 +34,9 @@ use weir_network::connection::{Control, Order};
 use weir_network::internal_client::InternalClient;
 use weir_network::peers::Cluster;
 
-use crate::service::{RequestContext, Result, TableService, idempotency, offload_request, wait_for_memory};
+use crate::service::{
+    ONE_REPLY_PARAM, Outcome, RequestContext, Result, TableService, idempotency, offload_request, wait_for_memory,
+};
 use crate::sql::Sql;
 use crate::{TableAuthorizer, remote_report};
 use request::Path;
@@ -278,7 +281,25 @@ impl Session {
             original: Some((head, &body)),
         };
         let (outcome, given) = service.call(context, &request).await?;
-        let mut response = response::encode(outcome, &head.headers, client).await?;
+        let mut response = match (outcome, request) {
+            (
+                Outcome::Reply(table_api::Reply::Rows(rows, values)),
+                Request::Table(table, table_api::Operation::Get { keys, written }),
+            ) if rows.len() < keys.len() && head.uri.query() != Some(ONE_REPLY_PARAM) => {
+                let get = multi_get::MultiGet {
+                    service: self.gateway.service.clone(),
+                    client: client.clone(),
+                    caller,
+                    headers: head.headers.clone(),
+                    reservation: reservation.cloned(),
+                    table,
+                    keys,
+                    written,
+                };
+                get.respond(table_api::Reply::Rows(rows, values)).await?
+            }
+            (outcome, _) => response::encode(outcome, &head.headers, client).await?,
+        };
         if head.method == Method::POST
             && let Some(Ok(id)) = given
                 .and_then(|given| given.id())

@@ -79,7 +79,12 @@ impl LazyHttpRequest {
                 return Ok(EncodedRequest { method, uri, body });
             }
             let request = request.clone();
-            let (path, body) = offload_request(request.size(), context.reservation, move || request.to_http()).await?;
+            let is_get = matches!(request, table_api::Request::Table(_, table_api::Operation::Get { .. }));
+            let (mut path, body) =
+                offload_request(request.size(), context.reservation, move || request.to_http()).await?;
+            if is_get {
+                path = format!("{path}?{}", super::ONE_REPLY_PARAM);
+            }
             let invalid = |error| ApiError::unavailable(format!("cannot forward the request: {error}"));
             Ok(EncodedRequest {
                 method: if body.is_some() { Method::POST } else { Method::GET },

@@ -172,7 +172,7 @@ async fn at_most_once<F: Future<Output = Result<Option<Reply>>>>(
         matches!(error.status, 400..500 | 507) && !error.is_misdirected() || error.reason().ends_with(TOO_FEW_REPLICAS)
     };
     match write.await {
-        Err(error) if is_rejection(&error) && !id.is_first() => earlier().await?.ok_or(error),
+        Err(error) if is_rejection(&error) => earlier().await?.ok_or(error),
         result => result,
     }
 }
@@ -214,7 +214,8 @@ pub(super) async fn write_batch_once(
     // The writes that no attempt is known to have applied.
     let mut unapplied: Vec<_> = (0..writes.len()).collect();
     for round in 0..MAX_BATCH_PASSES {
-        if !id.is_first() {
+        // A proxy may resend a request that declares itself the first attempt.
+        if round > 0 || !id.is_first() {
             let keys: Vec<_> = unapplied.iter().map(|index| writes[*index].key.0.clone()).collect();
             let earlier = match with_ids(&unapplied).earlier(&keys).await {
                 Ok(earlier) => earlier,

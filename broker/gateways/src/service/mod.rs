@@ -54,6 +54,8 @@ pub(crate) use view::VIEW_PARAMS;
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The error of a query whose parts would compare values by different types.
 pub(crate) const COLUMNS_CHANGED: &str = "the table's columns have just changed: try again";
+/// The query string of a multi-get from a node that asks for the remaining keys itself.
+pub(crate) const ONE_REPLY_PARAM: &str = "one_reply";
 /// From this size on, encoding and decoding run on a blocking thread.
 const OFFLOAD_MIN_BYTES: usize = 256 << 10;
 
