@@ -87,15 +87,17 @@ class Races:
         assert made.returncode == 0, made.stderr
 
     def add_index(self) -> None:
-        """Rows that share a value from before are named, no more come, and without them the index is ready."""
+        """Rows that share a value from before are named, and the index is added only without them."""
         broker, row = self.brokers[-1], {"email": "old"}
         assert _transaction(broker, "ana", row) and _put(broker, "eva", row)
         assert len({it["revision"].split(":")[0] for it in self._rows()}) == 2, "both lie in one partition"
         added = _weir(broker, "kv", "add-index", TABLE, "email:unique")
         assert added.returncode != 0 and "'ana'" in added.stderr and "'eva'" in added.stderr, added.stderr
-        assert _ask(broker, "PUT", f"/kv/{TABLE}/cy", row)[0] == 409
         _ask(broker, "DELETE", f"/kv/{TABLE}/eva")
+        added = _weir(broker, "kv", "add-index", TABLE, "email:unique")
+        assert added.returncode == 0, added.stderr
         self.await_ready()
+        assert _ask(broker, "PUT", f"/kv/{TABLE}/cy", row)[0] == 409
         moved = [{"topic": TABLE, "key": "eva", "put": row}, {"topic": TABLE, "key": "ana", "delete": True}]
         assert _ask(broker, "POST", "/kv", {"writes": moved})[0] == 200
         twice = [{"topic": TABLE, "key": key, "put": {"email": "new"}} for key in ("ana", "eva")]

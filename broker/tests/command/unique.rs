@@ -73,7 +73,7 @@ async fn rejects_duplicate_value_from_http_and_kafka() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn adding_unique_index_reports_existing_duplicates() {
+async fn unique_index_over_duplicates_is_rejected() {
     let mut weir = start(&[]);
     for (key, email) in [("ana", "a@x"), ("bo", "a@x")] {
         weir.ok(&["kv", "put", "users", key, &format!("{{\"email\":\"{email}\"}}")], "");
@@ -84,9 +84,17 @@ async fn adding_unique_index_reports_existing_duplicates() {
         "{}",
         refused.err
     );
-    // The index is not enforced until the duplicates are removed.
-    weir.ok(&["kv", "put", "users", "cy", r#"{"email":"a@x"}"#], "");
-    weir.ok(&["kv", "del", "users", "cy"], "");
+    let refused = weir.cli(&["config", "set", "kv.indexes=email:unique", "--topic", "users"]);
+    assert!(refused.err.contains("was not added"), "{}", refused.err);
+    for body in [
+        r#"{"indexes":"email:unique"}"#,
+        r#"{"settings":{"kv.indexes":"email:unique"}}"#,
+    ] {
+        let refused = http(&weir, "POST /kv/users", &[], body);
+        let is_rejected = refused.status == 400 && refused.body.contains("was not added");
+        assert!(is_rejected && !refused.body.contains("a@x"), "{}", refused.body);
+    }
+    assert_eq!(weir.json(&["kv", "stats", "users"])["indexes"], json!([]));
     weir.ok(&["kv", "del", "users", "bo"], "");
     weir.ok(&["kv", "add-index", "users", "email:unique"], "");
     assert_eq!(http(&weir, "PUT /kv/users/bo", &[], r#"{"email":"a@x"}"#).status, 409);
@@ -101,8 +109,11 @@ async fn adding_unique_index_reports_existing_duplicates() {
     // Uniqueness also holds across partitions.
     let table = ["-c", "cleanup.policy=compact", "-c", "kv.enable=true"];
     weir.ok(&[&["topic", "create", "several", "-p", "4"], &table[..]].concat(), "");
-    weir.ok(&["kv", "add-index", "several", "email:unique"], "");
     let put = |key: &str| http(&weir, &format!("PUT /kv/several/{key}"), &[], r#"{"email":"a@x"}"#).status == 409;
+    assert_eq!(["a", "b"].map(put), [false, false]);
+    assert_eq!(weir.cli(&["kv", "add-index", "several", "email:unique"]).code, Some(1));
+    weir.ok(&["kv", "del", "several", "b"], "");
+    weir.ok(&["kv", "add-index", "several", "email:unique"], "");
     assert_eq!(["a", "b", "c", "d", "e"].map(put), [false, true, true, true, true]);
 
     // Without `:unique`, duplicates are accepted again.

@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use model::Result;
 
@@ -28,7 +29,19 @@ impl Tables {
         self.admin.apply_definition(&self.node, topic, change).await
     }
 
+    /// Changes a topic through the controller. Fails if it adds a unique index that the rows violate.
     pub(crate) async fn change_definition(&self, topic: &str, change: &Definition) -> Result<bool> {
+        let indexes = change.indexes();
+        let needs_confirmation = self.announce_indexes(topic, &indexes);
+        let existed = self.propose_definition(topic, change).await?;
+        if needs_confirmation {
+            let may_read = self.has_rows_in_errors.load(Ordering::Relaxed);
+            Box::pin(self.confirm_indexes(topic, &indexes, may_read)).await?;
+        }
+        Ok(existed)
+    }
+
+    pub(super) async fn propose_definition(&self, topic: &str, change: &Definition) -> Result<bool> {
         match self.controller.get() {
             Some(controller) => controller.change(topic, change).await,
             None => self.change_here(topic, change).await,

@@ -66,6 +66,20 @@ pub enum Definition {
     DropIndex(Index),
 }
 
+impl Definition {
+    /// The indexes that the change asks for.
+    pub(crate) fn indexes(&self) -> Vec<Index> {
+        match self {
+            Definition::Define(spec) if !spec.is_given => spec.indexes.clone(),
+            Definition::Alter(settings) => {
+                let list = settings.iter().rfind(|(name, _)| name == INDEXES_SETTING);
+                list.and_then(|(_, list)| Index::list(list).ok()).unwrap_or_default()
+            }
+            _ => Vec::new(),
+        }
+    }
+}
+
 const REPLICATION_FACTOR: &str = "default.replication.factor";
 /// `default.replication.factor` is not set.
 const UNSET_REPLICATION_FACTOR: i16 = 0;

@@ -104,15 +104,14 @@ impl Tables {
         }
     }
 
-    /// Opens the tables with `kv.ttl.ms` that this node leads, so that rows expire even if only Kafka clients use them.
+    /// Opens the tables with expiring rows that this node leads, so that they expire even if only Kafka clients use them.
     pub(crate) fn open_ttl_tables(&self) {
         let image = self.node.image().clone();
-        let partitions = self.partitions_with_settings(&image, |settings| settings.contains_key(TTL_SETTING));
-        let is_due = |partition: &&Arc<Partition>| {
-            partition.settings().ttl_ms.is_some()
-                && partition.leader_epoch().is_some()
-                && !self.is_in_reopen_backoff(partition)
-        };
+        let mut partitions = self.partitions_with_settings(&image, |settings| settings.contains_key(TTL_SETTING));
+        partitions.retain(|partition| partition.settings().ttl_ms.is_some());
+        partitions.extend(self.unloaded_with_expiring_rows());
+        let is_due =
+            |partition: &&Arc<Partition>| partition.leader_epoch().is_some() && !self.is_in_reopen_backoff(partition);
         for partition in partitions.iter().filter(is_due) {
             // A later pass retries after a failure.
             let _ = self.open(partition, &image);

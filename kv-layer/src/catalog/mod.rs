@@ -4,9 +4,11 @@ mod cluster;
 mod controller;
 mod cover;
 pub(crate) mod definition;
+mod expiry_scan;
 mod leaderless;
 mod load_failures;
 mod maintenance;
+mod new_unique;
 mod open_table;
 mod partition_caches;
 mod partitions;
@@ -42,6 +44,7 @@ use crate::table::{Cluster, DECISION_LOG_PARTITION, OpeningTable, Participant, T
 use crate::transaction::{InFlight, LocalCoordinator};
 use crate::write::LoadingGate;
 use definition::{TableAdmin, internal_topic_error, not_a_table};
+use expiry_scan::ExpiryScan;
 use load_failures::LoadFailures;
 use partition_caches::PartitionCaches;
 
@@ -66,6 +69,10 @@ pub struct Tables {
     failures: Arc<LoadFailures>,
     /// The total number of offsets in the tables that are not loaded, which is an upper bound on their number of keys.
     unloaded_offsets: AtomicUsize,
+    expiry_scans: Mutex<HashMap<GroupId, ExpiryScan>>,
+    /// By topic id: the unique indexes that requests to this node have added, and whose rows are not known to be unique yet.
+    unconfirmed: Mutex<Vec<(Uuid, Index)>>,
+    has_rows_in_errors: AtomicBool,
     pub(crate) secret: Arc<OnceLock<[u8; SECRET_LEN]>>,
     /// Coordinates multi-partition transactions on a single node. Created on first use.
     coordinator: tokio::sync::Mutex<Option<Arc<LocalCoordinator>>>,
@@ -109,6 +116,9 @@ impl Tables {
             caches: PartitionCaches::default(),
             failures: Arc::default(),
             unloaded_offsets: AtomicUsize::new(0),
+            expiry_scans: Mutex::default(),
+            unconfirmed: Mutex::default(),
+            has_rows_in_errors: AtomicBool::new(false),
             secret: Arc::default(),
             coordinator: tokio::sync::Mutex::default(),
             in_flight: Arc::default(),
@@ -174,17 +184,26 @@ impl Tables {
         local.map(|local| Ok(local.all_tables()?.to_vec())).transpose()
     }
 
-    /// Creates the topic and indexes if missing, and returns its id. Waits for the builds of unique indexes.
+    /// Creates the topic and indexes if missing, and returns its id. Waits for the builds of unique indexes, and fails if the
+    /// rows violate a new one.
     pub async fn define(&self, topic: &str, spec: &TableSpec) -> Result<Option<Uuid>> {
         if is_internal_topic(topic) {
             return Err(Error::invalid(internal_topic_error(topic).message));
         }
-        if !self.is_defined(topic, spec) {
+        let has_unique = !spec.is_given && spec.indexes.iter().any(Index::is_unique);
+        if !self.is_defined(topic, spec) || has_unique && self.announce_indexes(topic, &spec.indexes) {
             self.change_definition(topic, &Definition::Define(spec.clone())).await?;
         }
         // Read the id first: the topic may be recreated during the wait.
         let id = self.topic_id_of(topic);
         self.await_unique_indexes(topic, &spec.indexes).await;
+        if has_unique && id.is_some() && id == self.topic_id_of(topic) {
+            // A concurrent request may have added an index, and dropped it again.
+            let listed = self.indexes(topic);
+            if let Some(index) = spec.indexes.iter().find(|it| it.is_unique() && !listed.contains(it)) {
+                return Err(new_unique::duplicates_error(topic, index, None));
+            }
+        }
         Ok(id)
     }
 

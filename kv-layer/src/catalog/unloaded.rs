@@ -52,7 +52,7 @@ impl Tables {
             .store(unloaded.map(|it| offset_count(it)).sum(), Relaxed);
     }
 
-    fn is_loaded(&self, partition: &Arc<Partition>) -> bool {
+    pub(super) fn is_loaded(&self, partition: &Arc<Partition>) -> bool {
         let opened = self.opened.read();
         opened.get(&partition.id).is_some_and(|known| {
             Arc::ptr_eq(&known.partition, partition) && matches!(&*known.table.borrow(), Some(Ok(_)))

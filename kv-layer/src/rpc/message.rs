@@ -47,6 +47,8 @@ pub(crate) enum Request {
     Earlier(PartitionId, Vec<(Blob, WriteId)>),
     /// To a leader: run a step of the scan for duplicates in this unique index. Needs level 2 of `weir.version`.
     Survey(PartitionId, String, DuplicateScanStep),
+    /// To the leader of partition 0: wait for the build of this unique index, and describe its duplicates.
+    Duplicates(PartitionId, String),
 }
 
 /// A request to one partition during the scan for duplicates in a unique index.
@@ -92,6 +94,7 @@ pub(crate) enum Response {
     Values(ValueStatus),
     Earlier(Vec<Option<EarlierAttempt>>),
     Survey(DuplicateScanReply),
+    Duplicates(Option<String>),
 }
 
 /// The reads and writes of a distributed transaction.

@@ -15,6 +15,9 @@ use crate::http_client::{HttpClient, table_query, url_encode};
 /// How long to wait for the check whether the index would be empty.
 const EMPTY_INDEX_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Precedes the duplicates in the state of a unique index.
+const FAILED_PREFIX: &str = "failed, but enforced for new writes: ";
+
 #[derive(Debug, Args)]
 pub(super) struct AddIndexArgs {
     #[command(flatten)]
@@ -30,7 +33,8 @@ pub(super) async fn run(args: &AddIndexArgs) -> Result<(), ToolError> {
     let mut list = indexes::read(&cluster, &args.table.table).await?;
     // Best effort: the index is still added if HTTP is disabled or the table is still loading.
     _ = tokio::time::timeout(EMPTY_INDEX_CHECK_TIMEOUT, warn_if_index_empty(args)).await;
-    if !list.contains(&args.index) {
+    let is_new = !list.contains(&args.index);
+    if is_new {
         list.push(args.index.clone());
         indexes::write(&cluster, &args.table.table, &list).await?;
     }
@@ -38,6 +42,17 @@ pub(super) async fn run(args: &AddIndexArgs) -> Result<(), ToolError> {
     if args.index.is_unique() {
         let name = args.index.clone().plain().to_string();
         let state = await_unique_index(&args.table.table, &name, &args.cluster).await?;
+        if is_new && let Some(rows) = state.strip_prefix(FAILED_PREFIX) {
+            // The build took longer than the broker waits for it.
+            let mut list = indexes::read(&cluster, &args.table.table).await?;
+            list.retain(|index| *index != args.index);
+            indexes::write(&cluster, &args.table.table, &list).await?;
+            let rows = rows.rsplit_once(". Change").map_or(rows, |(rows, _)| rows);
+            bail!(
+                "index {} was not added: {rows}. Change or delete the duplicates, and add it again",
+                args.index
+            );
+        }
         if state.starts_with("failed") {
             bail!("index {} {state}", args.index);
         }

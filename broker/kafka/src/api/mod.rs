@@ -67,6 +67,7 @@ mod list_offsets;
 mod list_partition_reassignments;
 mod metadata;
 mod metadata_change;
+mod new_unique_indexes;
 mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
@@ -420,12 +421,17 @@ impl Api {
         if controller_listener::is_origin_of(&self.context, &request) && !controller_listener::serves_api(api) {
             return Outcome::Close(format!("API {} is not served on the controller listener", api.name).into());
         }
-        match self.handlers.get(api.key as usize).copied().flatten() {
-            Some(handler) => match config_validation::change_to_validate(&self.context, &request) {
-                Some(change) => config_validation::validate(&self.context, request, change, handler),
-                None => forward::route(&self.context, request, handler),
-            },
-            None => Outcome::Close(format!("API {} is not supported", api.name).into()),
+        let Some(handler) = self.handlers.get(api.key as usize).copied().flatten() else {
+            return Outcome::Close(format!("API {} is not supported", api.name).into());
+        };
+        let new_indexes = new_unique_indexes::NewUniqueIndexes::announce(&self.context, &request);
+        let outcome = match config_validation::change_to_validate(&self.context, &request) {
+            Some(change) => config_validation::validate(&self.context, request, change, handler),
+            None => forward::route(&self.context, request, handler),
+        };
+        match new_indexes {
+            Some(indexes) => indexes.confirm(outcome),
+            None => outcome,
         }
     }
 }

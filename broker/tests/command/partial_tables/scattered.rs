@@ -240,15 +240,23 @@ fn check_watches(brokers: &[Weir]) {
 
 /// The first and the last row have the same email.
 fn check_unique(broker: &Weir) {
-    retry_http(broker, "POST /kv/p", r#"{"indexes":"email:unique"}"#);
+    eventually(|| match broker.cli(&["kv", "add-index", "p", "email:unique"]).err {
+        said if ["was not added", "'r0'", &format!("'r{}'", ROWS - 1), "u0"]
+            .iter()
+            .all(|it| said.contains(it)) =>
+        {
+            Ok(())
+        }
+        said => Err(said),
+    });
     let await_state = |wanted: &[&str]| {
         eventually(|| match query(broker, "stats")["unique"]["email"].to_string() {
             state if wanted.iter().all(|word| state.contains(word)) => Ok(()),
             state => Err(state),
         });
     };
-    await_state(&["'r0'", &format!("'r{}'", ROWS - 1), "u0"]);
     retry_http(broker, "DELETE /kv/p/r0", "");
+    retry_http(broker, "POST /kv/p", r#"{"indexes":"email:unique"}"#);
     await_state(&["ready"]);
 }
 

@@ -40,10 +40,10 @@ pub enum UniqueState {
     Checked,
     /// The constraint is enforced, and there are no duplicates.
     Ready,
-    /// Duplicates exist, which the text describes. Writes are not checked.
+    /// Writes are checked, but older duplicates exist. The text has their keys and values, so it must not be logged.
     Failed(Arc<str>),
-    /// Duplicates exist in a table with several partitions. New writes are still checked.
-    Shared(Arc<str>),
+    /// The index no longer exists.
+    Dropped,
 }
 
 impl UniqueState {
@@ -63,7 +63,7 @@ impl UniqueState {
         match self {
             UniqueState::Building { problem, .. } => problem.is_some(),
             UniqueState::Checked => false,
-            UniqueState::Ready | UniqueState::Failed(_) | UniqueState::Shared(_) => true,
+            UniqueState::Ready | UniqueState::Failed(_) | UniqueState::Dropped => true,
         }
     }
 }
@@ -76,11 +76,8 @@ impl std::fmt::Display for UniqueState {
             } => write!(f, "building, will retry: {problem}"),
             UniqueState::Building { .. } | UniqueState::Checked => f.write_str("building"),
             UniqueState::Ready => f.write_str("ready"),
+            UniqueState::Dropped => f.write_str("dropped"),
             UniqueState::Failed(shared) => write!(
-                f,
-                "failed, not enforced: {shared}. Change or delete the duplicates, and it takes effect"
-            ),
-            UniqueState::Shared(shared) => write!(
                 f,
                 "failed, but enforced for new writes: {shared}. Change or delete the duplicates, and it becomes ready"
             ),
@@ -144,7 +141,10 @@ impl Constraint {
     }
 
     pub(crate) fn is_enforced(&self) -> bool {
-        matches!(*self.state.borrow(), UniqueState::Checked | UniqueState::Ready)
+        matches!(
+            *self.state.borrow(),
+            UniqueState::Checked | UniqueState::Ready | UniqueState::Failed(_)
+        )
     }
 
     pub(crate) fn too_many_values_error(&self, key: &[u8]) -> Error {

@@ -41,9 +41,12 @@ impl World {
     /// Whether the constraint is enforced.
     fn is_enforced(env: &TestEnv) -> bool {
         let states = env.table.unique_states();
-        states
-            .iter()
-            .any(|(_, state)| matches!(state, UniqueState::Checked | UniqueState::Ready))
+        states.iter().any(|(_, state)| {
+            matches!(
+                state,
+                UniqueState::Checked | UniqueState::Ready | UniqueState::Failed(_)
+            )
+        })
     }
 
     pub(super) fn is_ready(env: &TestEnv) -> bool {

@@ -72,6 +72,10 @@ impl Cluster {
                     let table = self.table_by_id(id.into()).await?;
                     table.handle_scan_step(&index, step).await.map(Response::Survey)
                 }
+                Request::Duplicates(id, index) => {
+                    let table = self.table_by_id(id.into()).await?;
+                    table.duplicates_of(&index.parse()?).await.map(Response::Duplicates)
+                }
             }
         })
     }

@@ -61,7 +61,7 @@ impl Table {
         {
             // Wake the waiters of the dropped constraint.
             for state in [&dropped.state, &dropped.scan.state] {
-                state.send_replace(UniqueState::Failed("the index was dropped".into()));
+                state.send_replace(UniqueState::Dropped);
             }
         }
         self.uniques.0.store(Arc::new(constraints));
@@ -79,7 +79,7 @@ impl Table {
         {
             is_needed = true;
             if matches!(*constraint.state.borrow(), UniqueState::Failed(_)) {
-                constraint.state.send_replace(UniqueState::building(false));
+                constraint.state.send_replace(UniqueState::Checked);
             }
         }
         is_needed
@@ -118,7 +118,7 @@ impl Table {
             return false;
         }
         match *constraint.state.borrow() {
-            UniqueState::Ready => false,
+            UniqueState::Ready | UniqueState::Dropped => false,
             UniqueState::Failed(_) => !build
                 .duplicates
                 .iter()
@@ -188,8 +188,7 @@ impl Table {
         }
         self.index_all_appended().await?;
         let duplicates = match self.is_partitioned() {
-            // Keep enforcing the constraint even with duplicates, because other partitions rely on it. The table-wide
-            // scan reports them.
+            // The table-wide scan reports them.
             true => Duplicates::default(),
             false => self.find_duplicates(constraint).await?,
         };
@@ -200,12 +199,32 @@ impl Table {
         constraint.state.send_replace(match duplicates.messages.is_empty() {
             true => UniqueState::Ready,
             false => {
-                let said = duplicates.messages.join("; ");
-                tracing::warn!(target: LOG_TARGET, partition = %self.partition, index = %constraint.name, said, "unique index failed: change or delete the rows with duplicate values");
-                UniqueState::Failed(said.into())
+                self.log_duplicates(constraint);
+                UniqueState::Failed(duplicates.messages.join("; ").into())
             }
         });
         Ok(duplicates.values)
+    }
+
+    /// Omits the rows, because those who read the log may lack the Read permission.
+    pub(super) fn log_duplicates(&self, constraint: &Constraint) {
+        tracing::warn!(target: LOG_TARGET, topic = %self.partition.topic, index = %constraint.name, "unique index failed: rows have the same value");
+    }
+
+    /// On the leader of partition 0: waits for the build of an index, and describes its duplicates, if any.
+    pub(crate) async fn duplicates_of(&self, index: &Index) -> Result<Option<String>> {
+        self.await_leadership().await?;
+        self.await_unique_indexes(std::slice::from_ref(index)).await;
+        let (name, states) = (index.clone().plain().to_string(), self.unique_states());
+        match states.into_iter().find(|(of, _)| **of == *name).map(|(_, state)| state) {
+            Some(UniqueState::Ready) => Ok(None),
+            Some(UniqueState::Failed(rows)) => Ok(Some(rows.to_string())),
+            state => Err(self.retriable_error(format!(
+                "index {index} of table {} is not enforced yet ({}): repeat the request to wait for it",
+                self.partition.topic,
+                state.unwrap_or(UniqueState::building(false))
+            ))),
+        }
     }
 
     /// Waits until all records appended so far are indexed.

@@ -110,6 +110,7 @@ impl Database {
         };
         shutdown.threads = Some(NodeThreads::start(&node).map_err(unavailable)?);
         let tables = Arc::new(Tables::new(node.clone(), &config));
+        tables.allow_rows_in_errors();
         node.set_observer(Arc::new(TableObserver(Arc::downgrade(&tables))));
         tables::register_alone(&node)?;
         tables::block_on(tables.recover());

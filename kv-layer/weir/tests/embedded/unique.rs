@@ -262,7 +262,7 @@ struct OldUser {
 }
 
 #[tokio::test]
-async fn unique_index_is_not_enforced_until_existing_duplicates_are_removed() {
+async fn unique_index_is_rejected_until_existing_duplicates_are_removed() {
     let dir = tempfile::tempdir().unwrap();
     let old = |id: &str, email: &str| OldUser {
         id: id.into(),
@@ -275,31 +275,20 @@ async fn unique_index_is_not_enforced_until_existing_duplicates_are_removed() {
             .await
             .unwrap();
     }
-    let explained = async |db: &Weir| {
-        let users = db.collection::<User>();
-        users.find(|u| u.email.eq("a@x")).explain().await.unwrap()
-    };
     {
         let db = Weir::open(dir.path()).unwrap();
-        let said = explained(&db).await;
-        assert!(
-            said.contains("failed") && said.contains(r#"rows 'ana' and 'bo' have the same email "a@x""#)
-                || said.contains(r#"rows 'bo' and 'ana' have the same email "a@x""#),
-            "{said}"
-        );
-        let users = db.collection::<User>();
-        let first = users.all().order_by(|u| u.email).limit(1).explain().await.unwrap();
-        assert!(
-            first.contains("index email:unique (failed") && first.ends_with("reads the first rows by email"),
-            "{first}"
-        );
-        // The failed index rejects nothing.
-        users.put(&user("di", "c@x")).await.unwrap();
-        users.delete("di").await.unwrap();
-        users.delete("bo").await.unwrap();
-        while explained(&db).await.contains('(') {
-            tokio::time::sleep(Duration::from_millis(50)).await;
+        let (users, old_users) = (db.collection::<User>(), db.collection::<OldUser>());
+        for _ in 0..2 {
+            let said = users.put(&user("di", "c@x")).await.unwrap_err().to_string();
+            let parts = [
+                "email:unique was not added",
+                "'ana'",
+                "'bo'",
+                r#"have the same email "a@x""#,
+            ];
+            assert!(parts.iter().all(|part| said.contains(part)), "{said}");
         }
+        old_users.delete("bo").await.unwrap();
         violation(users.put(&user("di", "c@x")).await);
     }
     // After a restart, the index is enforced from the first write.

@@ -16,8 +16,6 @@ use crate::store::{Blob, Constraint, UniqueState, ValueQuery, unavailable};
 use crate::table::{Table, value_range};
 use crate::write::unique::build::{Duplicates, MAX_REPORTED_DUPLICATES, RESCAN_MS, RETRY_MS};
 
-const LOG_TARGET: &str = "tables::unique::wide::survey";
-
 /// An index entry.
 struct Entry {
     value: Blob,
@@ -42,7 +40,7 @@ impl Table {
             if std::mem::replace(&mut constraint.scan.task.lock().is_busy, true) {
                 continue;
             }
-            let has_failed = matches!(*constraint.scan.state.borrow(), UniqueState::Shared(_));
+            let has_failed = matches!(*constraint.scan.state.borrow(), UniqueState::Failed(_));
             let must_recheck = has_failed && self.scans_remotely();
             if has_failed && !must_recheck {
                 constraint.scan.state.send_replace(UniqueState::Checked);
@@ -102,8 +100,8 @@ impl Table {
         };
         let state = constraint.scan.state.borrow().clone();
         let is_needed = match state {
-            UniqueState::Ready | UniqueState::Failed(_) => false,
-            UniqueState::Shared(_) => !duplicates.iter().any(is_duplicate),
+            UniqueState::Ready | UniqueState::Dropped => false,
+            UniqueState::Failed(_) => !duplicates.iter().any(is_duplicate),
             UniqueState::Building { .. } | UniqueState::Checked => true,
         };
         is_needed && not_before <= self.node.clock().monotonic_ms()
@@ -120,9 +118,8 @@ impl Table {
                     task.not_before = now_ms + RESCAN_MS;
                 }
                 task.duplicates = values;
-                let said = messages.join("; ");
-                tracing::warn!(target: LOG_TARGET, topic = %self.partition.topic, index = %constraint.name, said, "unique index failed: change or delete the rows with duplicate values");
-                UniqueState::Shared(said.into())
+                self.log_duplicates(constraint);
+                UniqueState::Failed(messages.join("; ").into())
             }
             Err(error) => {
                 task.not_before = now_ms + RETRY_MS;
