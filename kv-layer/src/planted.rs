@@ -13,6 +13,8 @@ pub(crate) enum PlantedBug {
     QueriesNotLocked,
     /// A follower serves a read without waiting for its leader's locks.
     FollowerReadsLockedRow,
+    /// The commit of a Kafka transaction replaces a later record of the same key.
+    CommitReplacesLaterRecord,
 }
 
 #[cfg(test)]

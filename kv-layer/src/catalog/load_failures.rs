@@ -65,7 +65,7 @@ impl Tables {
         let lagging = self
             .serving_tables()
             .into_iter()
-            .filter(|it| it.applied_offset() < it.last_stable_position().offset || !it.is_open());
+            .filter(|it| it.applied_offset() < it.reader.committed() || !it.is_open());
         lagging
             .map(|it| {
                 TABLE_APPLY_WORK

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use model::Result;
 use storage::compression::Codec;
 use storage::disk::read_exact_at;
-use storage::log::{LogPosition, LogReader, Segment, Slice};
+use storage::log::{LogPosition, LogReader, Segment, Slice, Watermarks};
 use storage::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords, Record, RecordHeader, Records};
 use storage::txn_index::AbortedSet;
 
@@ -169,4 +169,22 @@ pub(crate) fn read_stable(
         reader.check_damage(limit.offset - 1).map_err(unavailable)?;
     }
     Ok(read.map(|(fetched, bytes)| (fetched.slice, bytes, AbortedSet::new(fetched.aborted))))
+}
+
+/// Like [`read_stable`], and continues up to the high watermark once `from` has reached the last stable offset. From there on,
+/// only the markers tell which transactions were aborted.
+pub(crate) fn read_committed(
+    reader: &LogReader,
+    from: i64,
+    marks: Watermarks,
+    max_bytes: u64,
+) -> Result<Option<(Slice, Bytes, AbortedSet)>> {
+    if from < marks.stable.offset {
+        return read_stable(reader, from, marks.stable, max_bytes);
+    }
+    let read = read_up_to(reader, from, marks.committed, max_bytes)?;
+    if read.is_none() {
+        reader.check_damage(marks.committed.offset - 1).map_err(unavailable)?;
+    }
+    Ok(read.map(|(slice, bytes)| (slice, bytes, AbortedSet::default())))
 }

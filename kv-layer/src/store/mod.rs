@@ -13,6 +13,7 @@ mod layout;
 mod locks;
 mod memory;
 mod mutation;
+mod open_transactions;
 mod pending;
 mod predicate_reads;
 mod row;
@@ -30,12 +31,12 @@ pub(crate) use table_structures::{
 
 pub use batches::says_end;
 pub(crate) use batches::{
-    READ_BYTES, Value, expiry_of, for_each_batch, for_each_key, parse_expiry, read_batches, read_log, read_stable,
-    read_up_to,
+    READ_BYTES, Value, expiry_of, for_each_batch, for_each_key, parse_expiry, read_batches, read_committed, read_log,
+    read_stable, read_up_to,
 };
 pub(crate) use blob::Blob;
-pub use declared_columns::columns_of;
 pub(crate) use declared_columns::{all_forms, indexes_with_typed_constraints, main_form};
+pub use declared_columns::{columns_of, enforced_columns};
 pub(crate) use expiry::{EXPIRED_HEADER, EXPIRES_HEADER, Expiries};
 pub(crate) use hash_secret::load_secret;
 pub(crate) use idempotency::ledger::{ID_RETENTION_MS, Ledger};
@@ -52,6 +53,7 @@ pub use memory::Memory;
 pub(crate) use memory::{CacheHolder, CachePriority, EvictableCache, Reservation};
 pub(crate) use mutation::{Blocked, FRAMING_OVERHEAD_BYTES, MAX_BATCH_BYTES, MAX_TXN_ROWS, check_total_size};
 pub use mutation::{Decided, MAX_BYTES_TOGETHER, MAX_KEY_BYTES, OnlyIf, Outcome, ReadSet, Write};
+pub(crate) use open_transactions::{OpenTransactions, TransactionRecords};
 pub(crate) use pending::{PendingRecord, PendingRecords, ReplacedEntry};
 pub(crate) use predicate_reads::{Predicate, PredicateReads};
 pub use row::Row;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use storage::record_batch::BatchBuilder;
 
 use super::expiry::EXPIRES_HEADER;
-use super::{EXPIRED_HEADER, Lock, PredicateReads, WriteId};
+use super::{EXPIRED_HEADER, KeyHash, Lock, PredicateReads, WriteId};
 
 pub const MAX_KEY_BYTES: usize = 16 << 10;
 pub(crate) const MAX_TXN_ROWS: usize = 10_000;
@@ -159,8 +159,8 @@ pub(crate) enum Blocked {
     Retry,
     /// A multi-partition transaction holds a conflicting lock.
     Lock(Arc<Lock>),
-    /// An open Kafka transaction must finish first.
-    InTransaction,
+    /// An open Kafka transaction holds this key.
+    InTransaction(KeyHash),
     /// Repeat the checks outside the gate: many records have arrived since the write's queries ran, other partitions
     /// must be consulted, or another attempt is being appended.
     Revalidate,

@@ -7,8 +7,9 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use model::{AsStored, KeyFormat, Matcher, Rank, Ranking};
+use parking_lot::Mutex;
 
-use super::SchemaCodec;
+use super::{KeyHash, SchemaCodec};
 
 /// The maximum bytes of rows to check in one step, with or without the gate. It is divided by the number of queries.
 const MAX_BYTES_PER_STEP: usize = 16 << 20;
@@ -21,6 +22,8 @@ pub(crate) struct PredicateReads {
     pub(crate) list: Vec<Predicate>,
     /// No query has a new match below this offset.
     pub(crate) checked_to: AtomicI64,
+    /// The key and offset of the first match below `checked_to` that an open Kafka transaction may still commit.
+    pub(crate) undecided: Mutex<Option<(KeyHash, i64)>>,
     /// When validation first fell behind the writers.
     pub(crate) lagging_since: OnceLock<Instant>,
     pub(crate) codec: Option<SchemaCodec>,

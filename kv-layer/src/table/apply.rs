@@ -3,102 +3,147 @@
 //! Order: a batch's records enter the keydir, `applied` moves past the batch, the records leave the pending window.
 
 use std::collections::HashSet;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use model::Result;
-use storage::log::Segment;
+use storage::log::{Segment, Watermarks};
 use storage::planted::Bug;
 use storage::record_batch::BatchHeader;
 
 use super::Table;
+use crate::planted::PlantedBug;
 use crate::store::{
-    KeyHash, Location, READ_BYTES, RecordKind, Value, for_each_batch, for_each_key, read_batches, read_log, read_stable,
+    KeyHash, Location, READ_BYTES, RecordKind, Value, for_each_batch, for_each_key, read_batches, read_committed,
+    read_log,
 };
 
 const LOG_TARGET: &str = "tables::apply";
 /// The number of keys whose keydir slots are prefetched together. For fewer, locking all shards does not pay off.
 const KEYS_PER_PREFETCH: usize = if cfg!(test) { 2 } else { 128 };
 
+/// The records of a batch that are applied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Selection {
+    All,
+    /// Those of a committed Kafka transaction that no later record has replaced.
+    Undecided,
+}
+
 impl Table {
-    /// Applies all stable records below `end`, which must be committed.
+    /// Applies all records below `end`, which must be committed.
     pub(crate) fn apply_to(&self, end: i64) -> Result<()> {
-        let is_behind = || self.applied_offset() < end && self.applied_offset() < self.last_stable_position().offset;
+        let is_behind = || self.applied_offset() < end.min(self.reader.committed());
         while is_behind() {
             let _applying = self.applying.lock();
             if is_behind() {
                 if !self.is_loaded() {
                     self.check_memory()?;
                 }
-                self.apply_next_chunk()?;
+                let marks = self.reader.watermarks();
+                self.apply_next_chunk(marks)?;
+                self.end_unmarked_transactions(marks)?;
             }
         }
         self.check_log_intact()
     }
 
-    /// Applies all stable records that are committed now.
+    /// Applies all records that are committed now.
     pub(crate) fn apply_committed(&self) -> Result<()> {
         self.apply_to(self.reader.high_watermark().offset)
     }
 
     /// Applies the next chunk of the log. The caller must hold `applying`.
-    fn apply_next_chunk(&self) -> Result<()> {
-        let limit = self.last_stable_position();
+    fn apply_next_chunk(&self, marks: Watermarks) -> Result<()> {
+        let (committed, stable) = (marks.committed.offset, marks.stable.offset);
         let from = self.applied_offset().max(self.reader.start_offset());
-        if let Some(cached) = self.append_cache.take(from, limit.offset)
+        if let Some(cached) = self.append_cache.take(from, committed)
             && !self.indexes.has_any()
             && (!self.is_replicated() || cached.is_in_log(&self.reader))
             && let Some(segment) = cached.segment(&self.reader)
         {
             let (header, start) = (&cached.appended.header, cached.appended.start);
             assert!(
-                header.next_offset() <= limit.offset,
-                "a cached batch would be applied past the last stable offset"
+                header.next_offset() <= committed,
+                "a cached batch would be applied before its commit"
             );
-            let file = self.files.get_or_assign_number(segment.file());
-            self.update_keydir(header, &cached.bytes, file.map(|file| (file, start.position)))?;
+            let at = self.files.get_or_assign_number(segment.file());
+            self.update_keydir(
+                header,
+                &cached.bytes,
+                at.map(|file| (file, start.position)),
+                Selection::All,
+            )?;
             self.set_applied(header.next_offset());
             return Ok(());
         }
-        let Some((slice, bytes, aborted)) = read_stable(&self.reader, from, limit, READ_BYTES)? else {
-            self.set_applied(limit.offset);
+        let Some((slice, bytes, aborted)) = read_committed(&self.reader, from, marks, READ_BYTES)? else {
+            self.set_applied(if from < stable { stable } else { committed });
             return Ok(());
         };
         let file = self.files.get_or_assign_number(&slice.file);
         for_each_batch(&bytes, |at, header, batch| {
-            if aborted.of(header).is_none() || Bug::AbortedRowApplied.is_planted() {
-                self.apply_batch(header, batch, file.map(|file| (file, slice.position + at as u64)))?;
+            if header.attributes.is_control() {
+                self.apply_marker(header, batch)?;
+            } else if self.must_defer(header, stable) {
+                self.defer_batch(header, batch)?;
+            } else if aborted.of(header).is_none() || Bug::AbortedRowApplied.is_planted() {
+                let at = file.map(|file| (file, slice.position + at as u64));
+                self.apply_batch(header, batch, at, Selection::All)?;
             }
             self.set_applied(header.next_offset());
             Ok(())
         })
     }
 
-    fn apply_batch(&self, header: &BatchHeader, batch: &Bytes, at: Option<(u16, u64)>) -> Result<()> {
+    pub(super) fn apply_batch(
+        &self,
+        header: &BatchHeader,
+        batch: &Bytes,
+        at: Option<(u16, u64)>,
+        selection: Selection,
+    ) -> Result<()> {
         if !self.indexes.has_any() || header.attributes.is_control() {
-            return self.update_keydir(header, batch, at);
+            return self.update_keydir(header, batch, at, selection);
         }
-        self.apply_indexed(batch, || self.update_keydir(header, batch, at))
+        self.apply_indexed(batch, || self.update_keydir(header, batch, at, selection))
     }
 
-    fn update_keydir(&self, header: &BatchHeader, batch: &Bytes, at: Option<(u16, u64)>) -> Result<()> {
+    fn update_keydir(
+        &self,
+        header: &BatchHeader,
+        batch: &Bytes,
+        at: Option<(u16, u64)>,
+        selection: Selection,
+    ) -> Result<()> {
         // The log start offset may be inside this batch.
         let start = self.reader.start_offset();
         let times = self.write_times(header, batch)?;
         let mut changes = Vec::new();
+        let apply = |(hash, location, kind): (KeyHash, Location, RecordKind)| {
+            self.update_key((hash, location, kind));
+            if !PlantedBug::CommitReplacesLaterRecord.is_planted() {
+                self.transactions.release(|open| open.supersede(hash, location.offset));
+            }
+        };
         let result = for_each_key(header, batch, at, self.max_decompressed, |key, location, value| {
-            if location.offset < start {
+            let hash = self.keydir.hash(key);
+            let is_selected = || {
+                selection == Selection::All || self.transactions.read(|open| open.is_undecided(hash, location.offset))
+            };
+            if location.offset < start || !is_selected() {
                 return;
             }
             let kind = times.attach_write_time(self.classify_record(key, location.offset, value), location.offset);
-            changes.push((self.keydir.hash(key), location, kind));
+            changes.push((hash, location, kind));
             if changes.len() == KEYS_PER_PREFETCH {
                 self.keydir.prefetch(changes.iter().map(|(hash, ..)| *hash));
-                changes.drain(..).for_each(|change| self.update_key(change));
+                changes.drain(..).for_each(apply);
             }
         });
-        changes.into_iter().for_each(|change| self.update_key(change));
+        changes.into_iter().for_each(apply);
         result
     }
 
@@ -131,31 +176,42 @@ impl Table {
         }
     }
 
-    /// The keys of all records from offset `from` on, at least as far as any index has applied.
-    pub(crate) fn keys_written_since(&self, mut from: i64) -> Result<Vec<KeyHash>> {
+    /// The keys whose rows may have changed since [`Table::deferred_range`] returned `deferred`, at least as far as any index has
+    /// applied.
+    pub(crate) fn keys_written_since(&self, deferred: Range<i64>) -> Result<Vec<KeyHash>> {
         let mut written = HashSet::new();
-        // An index can be ahead of `applied`, but not of the last stable offset. The loop ends because reads outpace
-        // writes.
-        while from < self.last_stable_position().offset {
-            let limit = self.last_stable_position();
-            let Some(bytes) = read_log(&self.reader, from, limit)? else {
+        // An index can be ahead of `applied`, but not of the high watermark.
+        if self.collect_keys(deferred.end..i64::MAX, &mut written)? {
+            self.collect_keys(deferred, &mut written)?;
+        }
+        Ok(written.into_iter().collect())
+    }
+
+    /// Adds the keys of the committed records in a range. Returns whether it has a transaction marker.
+    fn collect_keys(&self, offsets: Range<i64>, keys: &mut HashSet<KeyHash>) -> Result<bool> {
+        let (mut from, mut has_marker) = (offsets.start.max(self.reader.start_offset()), false);
+        // The loop ends because reads outpace writes.
+        while from < offsets.end.min(self.reader.committed()) {
+            let Some(bytes) = read_log(&self.reader, from, self.reader.high_watermark())? else {
                 break;
             };
             for_each_batch(&bytes, |_, header, batch| {
                 from = header.next_offset();
+                has_marker |= header.attributes.is_control();
                 for_each_key(header, batch, None, self.max_decompressed, |key, _, _| {
-                    written.insert(self.keydir.hash(key));
+                    keys.insert(self.keydir.hash(key));
                 })
             })?;
         }
-        Ok(written.into_iter().collect())
+        Ok(has_marker)
     }
 
     pub(crate) fn set_applied(&self, end: i64) {
         self.applied.store(end, Ordering::Release);
         self.pending.lock().remove_applied(end);
         self.uniques.remove_applied(end);
-        self.indexes.texts.on_applied(end);
+        self.transactions.release(|open| open.remove_appended_below(end));
+        self.indexes.texts.on_applied(self.decided_offset());
         self.update_memory_reservation();
     }
 

@@ -44,7 +44,7 @@ impl Table {
         match blocked {
             Blocked::Retry => self.drain_pending().await,
             Blocked::Lock(lock) => lock.wait().await,
-            Blocked::InTransaction => self.await_kafka_transactions().await,
+            Blocked::InTransaction(key) => self.await_key_released(key).await,
             Blocked::Revalidate => Ok(()),
             Blocked::Conflict(error) => {
                 self.settle_all().await?;

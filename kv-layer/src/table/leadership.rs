@@ -63,6 +63,7 @@ impl Table {
         self.pending.lock().clear();
         self.append_cache.clear();
         self.uniques.reset();
+        self.transactions.release(|open| open.remove_appended_below(i64::MAX));
         self.set_untracked_below(0);
         self.track_pending_from(end);
         self.checked_from.store(end, Ordering::Release);

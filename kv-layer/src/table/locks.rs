@@ -28,7 +28,7 @@ impl Table {
     pub async fn released(&self, key: &[u8]) -> Result<()> {
         if self.has_strict_locks() {
             // Boxed, to keep the futures of ordinary reads small.
-            Box::pin(self.await_stable(Some(key))).await?;
+            Box::pin(self.await_decided(key)).await?;
         }
         if !self.locks.any_locked() || Bug::HeldRowRead.is_planted() {
             return Ok(());
@@ -47,13 +47,13 @@ impl Table {
     /// Whether a transaction is about to write this row.
     pub(crate) fn is_locked(&self, key: &[u8]) -> bool {
         self.locks.any_locked() && self.locks.write_lock_of(self.keydir.hash(key)).is_some()
-            || self.has_strict_locks() && self.may_be_unstable(key)
+            || self.has_strict_locks() && self.is_undecided(key)
     }
 
     /// Like [`Table::released`], for all rows that are currently locked.
     pub async fn all_released(&self) -> Result<()> {
         if self.has_strict_locks() {
-            self.await_stable(None).await?;
+            self.await_stable(self.reader.committed()).await?;
         }
         if self.locks.any_locked() {
             for lock in self.locks.all_write_locks() {

@@ -3,7 +3,7 @@
 //! Invariants:
 //! - the log is the source of truth: all state here is derived from it, and rebuilt at each start;
 //! - the keydir has only committed records. Records that are appended but not yet applied are in the pending window;
-//! - a read sees every record that was committed before it began, up to the last stable offset.
+//! - a read sees every record that was committed before it began, except those of open or aborted Kafka transactions.
 
 mod apply;
 mod cluster;
@@ -38,8 +38,8 @@ use parking_lot::Mutex;
 use storage::log::LogReader;
 
 use crate::store::{
-    AppendCache, CacheOwner, Constraints, Expiries, Keydir, Layout, Ledgers, Memory, PendingRecords, Reservation,
-    RowLocks, SegmentFiles, ValueCheck, WriteQueue, columns_of,
+    AppendCache, CacheOwner, Constraints, Expiries, Keydir, Layout, Ledgers, Memory, OpenTransactions, PendingRecords,
+    Reservation, RowLocks, SegmentFiles, ValueCheck, WriteQueue, columns_of,
 };
 use apply::SegmentSwap;
 use key_lists::KeyLists;
@@ -90,7 +90,7 @@ pub struct Table {
     /// Held from a write's validation until its append, so that no other write intervenes.
     pub(crate) gate: Mutex<()>,
     pub(crate) queue: WriteQueue,
-    /// All records below this offset are in the keydir. Advances by whole batches, under `applying`.
+    /// All records below this offset are in the keydir, or deferred until their markers. Advances by whole batches, under `applying`.
     pub(crate) applied: AtomicI64,
     pub(crate) applying: Mutex<()>,
     pub(crate) append_cache: AppendCache,
@@ -199,14 +199,9 @@ impl Table {
         !self.is_replicated()
     }
 
-    /// Tracks pending records from `end` on. Earlier ones will be applied soon, unless a Kafka transaction is open.
+    /// Tracks pending records from `end` on. Earlier ones will be applied soon.
     pub(crate) fn track_pending_from(&self, end: i64) {
-        let mut from = end;
-        if self.reader.is_in_transaction() {
-            self.set_untracked_below(end);
-            from = end.min(self.last_stable_position().offset);
-        }
-        self.tracked_from.store(from, Ordering::Release);
+        self.tracked_from.store(end, Ordering::Release);
     }
 
     /// Whether the pending window has all unapplied records, except those of [Kafka transactions](kafka_transactions).
@@ -233,8 +228,9 @@ impl Table {
     /// Updates the table's reservation in the memory budget.
     pub(crate) fn update_memory_reservation(&self) {
         let (unique, cached) = self.index_sizes();
+        let held = Keydir::memory_for_keys(self.transactions.read(OpenTransactions::key_count));
         self.memory
-            .set_unevictable_bytes(self.keydir.size() + self.ledgers.size() + self.expiries.size() + unique);
+            .set_unevictable_bytes(self.keydir.size() + held + self.ledgers.size() + self.expiries.size() + unique);
         self.memory.set_cached_bytes(cached + self.indexes.texts.size());
     }
 
@@ -277,7 +273,7 @@ impl Table {
         }
     }
 
-    /// The offset below which all records are in the keydir.
+    /// The offset below which all records are applied. See also [`Table::decided_offset`].
     pub(crate) fn applied_offset(&self) -> i64 {
         self.applied.load(Ordering::Acquire)
     }

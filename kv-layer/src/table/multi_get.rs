@@ -27,7 +27,7 @@ impl Table {
     pub(crate) fn pin_rows(&self, keys: &[Bytes], uncommitted: bool) -> Result<Vec<Option<PinnedRow>>> {
         let hashes: Vec<KeyHash> = keys.iter().map(|key| self.keydir.hash(key)).collect();
         let mut rows: Vec<Option<PinnedRow>> = if uncommitted {
-            if !self.has_applied_untracked() {
+            if !self.has_applied_untracked() || self.transactions.has_any() {
                 self.apply_to(self.reader.committed())?;
             }
             // The gate keeps new records out, and a record leaves the window only after it is in the keydir.

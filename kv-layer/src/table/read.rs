@@ -153,7 +153,7 @@ impl Table {
     /// Returns the newest version of the key's row, which may be uncommitted.
     pub fn newest(&self, key: &[u8]) -> Result<Option<Row>> {
         let hash = self.keydir.hash(key);
-        if !self.has_applied_untracked() {
+        if !self.has_applied_untracked() || self.transactions.holds(hash) {
             self.apply_to(self.reader.committed())?;
         }
         // While the gate is held, the pending window has no record whose append can still fail.
@@ -186,7 +186,9 @@ impl Table {
             let pending = self.pending.lock();
             hashes.iter().any(|hash| pending.newest(*hash).is_some())
         };
-        if !self.tracks_all_pending() || !self.has_applied_untracked() || is_pending() {
+        // The marker of a held key's transaction may be among those records.
+        let is_held = || hashes.iter().any(|hash| self.transactions.holds(*hash));
+        if !self.tracks_all_pending() || !self.has_applied_untracked() || is_pending() || is_held() {
             self.apply_to(end)?;
         }
         Ok(())

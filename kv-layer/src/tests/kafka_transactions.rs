@@ -1,6 +1,7 @@
 //! Simulates Kafka transactions with table writes, plain producers, compaction, key lists, kills and power cuts.
 //!
-//! The table, its index and a watcher must match `read_committed`, and table writes must be validated against it.
+//! The table and its index must have each key's last record that is neither open nor aborted, and table writes must be validated
+//! against that. A watcher must match `read_committed`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -9,7 +10,8 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use consensus::{Append, AppendError};
-use model::{Change, Condition, Error, FieldPath, From, Index};
+use model::{AsOf, Change, Condition, Error, FieldPath, Find, From, Index, PredicateRead, Revision, Values};
+use node::Clock;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use storage::compression::Codec;
@@ -17,8 +19,10 @@ use storage::disk::SimulatedDisk;
 use storage::disk::simulated::CrashOptions;
 use storage::record_batch::{Admission, Admitted, BatchBuilder, BatchHeader, Marker, ProducedBatch};
 
-use super::fixture::{CACHED, STRICT, TOPIC, TestClock, TestEnv, compact, wait};
-use crate::store::{IndexKind, Lock};
+use super::fixture::{CACHED, DELETE_RETENTION_MS, STRICT, TOPIC, TestClock, TestEnv, compact, wait};
+use super::point_in_time::set_lag;
+use crate::planted::{PLANTED, PlantedBug};
+use crate::store::{Blocked, IndexKind, Lock, PredicateReads, ReadSet};
 use crate::{OnlyIf, Outcome, Watch, Write};
 
 const STEPS: usize = 250;
@@ -171,15 +175,30 @@ impl World {
     fn rows(&self, end: i64) -> (i64, Rows) {
         let (open, aborted) = self.transactions(end);
         let stable = open.values().map(|offsets| offsets[0]).min().unwrap_or(end);
+        let hidden = open.into_values().flatten().chain(aborted).collect();
+        (stable, self.rows_below(end, &hidden))
+    }
+
+    fn rows_below(&self, end: i64, hidden: &BTreeSet<i64>) -> Rows {
         let mut rows = Rows::new();
-        for (offset, entry) in self.log.range(..stable).filter(|(offset, _)| !aborted.contains(offset)) {
+        for (offset, entry) in self.log.range(..end).filter(|(offset, _)| !hidden.contains(offset)) {
             match entry {
                 Entry::Record(key, Some(value), _) => _ = rows.insert(*key, (*offset, value.clone())),
                 Entry::Record(key, None, _) => _ = rows.remove(key),
                 Entry::Marker { .. } => {}
             }
         }
-        (stable, rows)
+        rows
+    }
+
+    /// For the log below `end`: a producer whose open transaction can still decide the row of this key.
+    fn holder(&self, key: u8, end: i64) -> Option<i64> {
+        let (open, aborted) = self.transactions(end);
+        let (offset, producer) = self.log.range(..end).rev().find_map(|(offset, entry)| match entry {
+            Entry::Record(of, _, producer) if *of == key && !aborted.contains(offset) => Some((offset, *producer)),
+            _ => None,
+        })?;
+        producer.filter(|id| open.get(id).is_some_and(|offsets| offsets.contains(offset)))
     }
 
     fn value(&mut self) -> Option<Bytes> {
@@ -223,7 +242,7 @@ impl World {
         );
     }
 
-    /// A table write must wait for the open transactions, and be validated against their result.
+    /// A table write must wait only for the transactions that hold its key, and be validated against their result.
     fn write(&mut self, env: &TestEnv) {
         let (key, value) = (self.random.random_range(0..KEYS), self.value());
         let seen = self.rows(env.table.reader.committed()).1.remove(&key).map(|(at, _)| at);
@@ -231,14 +250,13 @@ impl World {
             env.table
                 .write(put(key, value.clone(), seen.map_or(OnlyIf::Absent, OnlyIf::At)))
         );
-        let (open, _) = self.transactions(i64::MAX);
-        for producer in open.into_keys() {
+        while let Some(producer) = self.holder(key, i64::MAX) {
             let end = env.table.reader.end_offset();
             assert!(poll(write.as_mut()).is_pending());
             assert_eq!(
                 env.table.reader.end_offset(),
                 end,
-                "a write was appended during an open transaction"
+                "a write was appended while a transaction held its key"
             );
             self.end_transaction(env, producer);
         }
@@ -259,19 +277,13 @@ impl World {
 
     fn check_get(&mut self, env: &TestEnv) {
         let (key, committed) = (self.random.random_range(0..KEYS), env.table.reader.committed());
-        let (stable, mut rows) = self.rows(committed);
+        let (_, mut rows) = self.rows(committed);
         let row = env.table.get(&[key]).unwrap().map(|row| (row.offset, row.value));
         assert_eq!(row, rows.remove(&key), "key {key} at {committed}");
-        let is_written = |from, to| {
-            let mut entries = self.log.range(from..to);
-            entries.any(|(_, entry)| matches!(entry, Entry::Record(of, ..) if *of == key))
-        };
+        let must_wait = self.topic == STRICT && self.holder(key, committed).is_some();
         let key = [key];
-        let waits = poll(pin!(env.table.released(&key))).is_pending();
-        match self.topic == STRICT && is_written(stable, i64::MAX) {
-            true => assert!(waits && env.table.is_locked(&key) || !is_written(stable, committed)),
-            false => assert!(!waits && !env.table.is_locked(&key)),
-        }
+        assert_eq!(poll(pin!(env.table.released(&key))).is_pending(), must_wait);
+        assert_eq!(env.table.is_locked(&key), must_wait);
         self.checks += 1;
     }
 
@@ -295,7 +307,9 @@ impl World {
     /// The watcher's changes must reproduce the table, and include no aborted record.
     fn check_watch(&mut self, env: &TestEnv) {
         let committed = env.table.reader.committed();
-        let ((_, aborted), (_, expected)) = (self.transactions(committed), self.rows(committed));
+        let ((_, aborted), (stable, current)) = (self.transactions(committed), self.rows(committed));
+        let mut expected = self.rows_below(stable, &aborted);
+        let is_new = self.watch.is_none();
         let begin = || Watch::new(std::slice::from_ref(&env.table), &From::Current, &[]).unwrap();
         let (watch, rows) = self.watch.get_or_insert_with(|| (begin(), Rows::new()));
         while watch.is_behind() {
@@ -309,6 +323,15 @@ impl World {
                     Change::Delete { key, .. } => _ = rows.remove(&key[0]),
                     Change::Restart => rows.clear(),
                 }
+            }
+        }
+        // A snapshot omits the rows whose deletion is still held back.
+        for (_, entry) in self.log.range(stable..committed) {
+            if let Entry::Record(key, None, _) = entry
+                && !rows.contains_key(key)
+                && !(is_new && current.contains_key(key))
+            {
+                expected.remove(key);
             }
         }
         assert_eq!(*rows, expected);
@@ -352,7 +375,7 @@ fn reads_and_writes_time_out_on_open_transaction() {
     let (env, clock) = start(STRICT, &[]);
     produce(&env, Some(1), &row(1)).unwrap();
     wait(&env.node, env.table.settle_all()).unwrap();
-    let mut write = pin!(env.table.write(put(2, None, OnlyIf::Always)));
+    let mut write = pin!(env.table.write(put(1, None, OnlyIf::Always)));
     let mut read = pin!(env.table.released(&[1]));
     assert!(poll(write.as_mut()).is_pending() && poll(read.as_mut()).is_pending());
     produce(&env, Some(2), &row(2)).expect("a waiting request blocked a producer");
@@ -362,20 +385,137 @@ fn reads_and_writes_time_out_on_open_transaction() {
     assert!(matches!(poll(read), Poll::Ready(Err(Error::Unavailable(_)))));
 }
 
+fn number(key: u8, n: u8) -> [(u8, Option<Bytes>); 1] {
+    [(key, Some(format!(r#"{{"n":{n}}}"#).into()))]
+}
+
+/// The offset of a key's row, after all appended records are committed.
+fn offset_of(env: &TestEnv, key: u8) -> Option<i64> {
+    wait(&env.node, env.table.settle_all()).unwrap();
+    env.table.get(&[key]).unwrap().map(|row| row.offset)
+}
+
+#[test]
+fn open_transaction_holds_only_its_own_keys() {
+    let (env, _) = start(TOPIC, &[]);
+    (10..200).for_each(|key| _ = produce(&env, Some(1), &row(key)).unwrap());
+    produce(&env, None, &row(1)).unwrap();
+    assert_eq!(env.write_number(2, Some(1)), Outcome::Written(191));
+    produce(&env, Some(2), &row(3)).unwrap();
+    append_marker(&env, 2, true);
+    let offsets = [1, 2, 3, 10].map(|key| offset_of(&env, key));
+    assert_eq!(offsets, [Some(190), Some(191), Some(192), None]);
+    append_marker(&env, 1, true);
+    assert_eq!(offset_of(&env, 10), Some(0));
+}
+
+#[test]
+fn simulation_detects_a_commit_that_replaces_a_later_record() {
+    PLANTED.set(Some(PlantedBug::CommitReplacesLaterRecord));
+    let is_detected = (0..100).any(|seed| std::panic::catch_unwind(|| World::new(seed, false).run()).is_err());
+    PLANTED.set(None);
+    assert!(is_detected);
+}
+
+#[test]
+fn transaction_ends_although_compaction_has_removed_its_marker() {
+    let (env, clock) = start(TOPIC, &[]);
+    produce(&env, Some(1), &row(1)).unwrap();
+    assert_eq!(offset_of(&env, 1), None);
+    // The table lags until the marker is gone.
+    env.table.is_loaded.store(false, std::sync::atomic::Ordering::Release);
+    append_marker(&env, 1, false);
+    for _ in 0..4 {
+        (2..20).for_each(|key| _ = produce(&env, None, &row(key)).unwrap());
+        clock.advance(2 * DELETE_RETENTION_MS);
+        while env.node.go_on() {}
+        env.node.housekeep();
+        while env.node.go_on() {}
+        compact(&env.node);
+    }
+    assert_eq!(offset_of(&env, 1), None);
+    assert!(!env.table.transactions.has_any());
+}
+
+#[test]
+fn index_search_keeps_a_row_that_a_commit_moves() {
+    let (env, _) = start(TOPIC, &[]);
+    (0..9).for_each(|key| _ = env.write_number(key, Some(key + 1)));
+    produce(&env, Some(1), &number(8, 0)).unwrap();
+    env.write_number(9, Some(9));
+    let mut search = env.search_numbers();
+    search.next().unwrap().unwrap();
+    append_marker(&env, 1, true);
+    assert_eq!(offset_of(&env, 8), Some(9));
+    assert_eq!(search.count(), 9);
+}
+
+#[test]
+fn table_transaction_waits_only_for_open_records_that_match_its_query() {
+    for (commits, is_applied) in [(true, true), (true, false), (false, true), (false, false)] {
+        let (env, _) = start(TOPIC, &[]);
+        let read_set = |condition: &str| {
+            let query = PredicateRead {
+                find: Find::all(condition.parse().unwrap()),
+                until: None,
+                ends: vec![Revision {
+                    partition: 0,
+                    offset: 0,
+                }],
+                found: Vec::new(),
+            };
+            let mut searches = PredicateReads::default();
+            searches.add(&query, Values::Json, &env.table, 0).unwrap();
+            ReadSet {
+                searches: Arc::new(searches),
+                ..ReadSet::default()
+            }
+        };
+        let write = |key| vec![put(key, row(key)[0].1.clone(), OnlyIf::Always)];
+        produce(&env, Some(1), &number(1, 7)).unwrap();
+        if is_applied {
+            assert_eq!(offset_of(&env, 1), None);
+        }
+        let mut matching = pin!(env.table.decide_together(read_set("n = 7"), write(2)));
+        assert!(poll(matching.as_mut()).is_pending());
+        wait(&env.node, env.table.decide_together(read_set("n = 8"), write(3))).unwrap();
+        wait(&env.node, env.table.decide_together(read_set("n = 7"), Vec::new())).unwrap();
+        append_marker(&env, 1, commits);
+        let result = wait(&env.node, matching).map(drop);
+        assert_eq!(matches!(result, Err(Error::Conflict { .. })), commits, "{result:?}");
+        assert!(commits || result.is_ok());
+    }
+}
+
+#[test]
+fn point_in_time_read_waits_for_a_transaction_that_began_before_it() {
+    let (env, clock) = start(TOPIC, &[]);
+    set_lag(&env, 60_000);
+    produce(&env, Some(1), &row(1)).unwrap();
+    env.write_number(2, Some(1));
+    let snapshot = wait(&env.node, env.table.snapshot_at(AsOf::Time(clock.wall_ms()))).unwrap();
+    assert!(
+        wait(&env.node, snapshot.get(&Bytes::from_static(&[2])))
+            .unwrap()
+            .is_some()
+    );
+    let mut count = pin!(snapshot.len());
+    assert!(poll(count.as_mut()).is_pending());
+    append_marker(&env, 1, true);
+    assert_eq!(wait(&env.node, count), Ok(2));
+}
+
 #[test]
 fn waiting_writer_has_priority_over_next_transaction() {
-    let (env, clock) = start(TOPIC, &[]);
-    for is_patient in [true, false] {
-        produce(&env, Some(1), &row(1)).unwrap();
-        let mut write = Box::pin(env.table.write(put(2, row(2)[0].1.clone(), OnlyIf::Always)));
-        assert!(poll(write.as_mut()).is_pending());
-        append_marker(&env, 1, true);
-        assert!(matches!(produce(&env, Some(1), &row(1)), Err(AppendError::Held)));
-        match is_patient {
-            true => assert!(matches!(wait(&env.node, write), Ok(Outcome::Written(_)))),
-            false => clock.advance(200),
-        }
-    }
+    let (env, _) = start(TOPIC, &[]);
+    produce(&env, Some(1), &row(1)).unwrap();
+    let mut write = Box::pin(env.table.write(put(1, row(1)[0].1.clone(), OnlyIf::Always)));
+    assert!(poll(write.as_mut()).is_pending());
+    produce(&env, Some(1), &row(1)).expect("the holder must be able to finish");
+    append_marker(&env, 1, true);
+    assert!(matches!(produce(&env, Some(1), &row(1)), Err(AppendError::Held)));
+    produce(&env, Some(1), &row(2)).unwrap();
+    assert!(matches!(wait(&env.node, write), Ok(Outcome::Written(_))));
     produce(&env, Some(1), &row(1)).unwrap();
 }
 
@@ -398,24 +538,15 @@ fn row_locks_and_kafka_transactions_exclude_each_other() {
         &env.table.uniques.extract_unique_keys(Write::values(&writes)),
         &hold,
     );
-    assert!(matches!(produce(&env, Some(1), &row(1)), Err(AppendError::Held)));
-    env.table.release(&hold);
     produce(&env, Some(1), &row(1)).unwrap();
+    assert!(matches!(produce(&env, Some(1), &row(2)), Err(AppendError::Held)));
+    env.table.release(&hold);
     let mut part = crate::transaction::TxnPart::of(env.table.clone());
     part.writes.extend(writes);
-    let checked = part.validate(&env.table.uniques.extract_unique_keys(Write::values(&part.writes)));
-    assert!(matches!(checked, Err(crate::store::Blocked::InTransaction)));
-}
-
-#[test]
-fn transaction_above_key_limit_locks_all_rows() {
-    let (env, _) = start(STRICT, &[]);
-    (0..20).for_each(|key| _ = produce(&env, Some(1), &row(key)).unwrap());
-    wait(&env.node, env.table.settle_all()).unwrap();
-    assert!(env.table.is_locked(&[19]));
-    assert!(matches!(produce(&env, None, &row(19)), Err(AppendError::Held)));
-    append_marker(&env, 1, false);
-    produce(&env, None, &row(19)).unwrap();
+    let unique = env.table.uniques.extract_unique_keys(Write::values(&part.writes));
+    assert!(part.validate(&unique).is_ok());
+    produce(&env, Some(1), &row(2)).unwrap();
+    assert!(matches!(part.validate(&unique), Err(Blocked::InTransaction(_))));
 }
 
 #[test]

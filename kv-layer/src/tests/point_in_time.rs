@@ -9,7 +9,9 @@ use node::config::{NodeConfig, Settings, SnapshotSettings};
 use node::{CleanRound, Clock};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use storage::compression::Codec;
 use storage::disk::SimulatedDisk;
+use storage::record_batch::BatchBuilder;
 
 use super::fixture::{CLEANER, TOPIC, TestClock, TestEnv, wait};
 use crate::{OnlyIf, Outcome, Tables, Write};
@@ -255,4 +257,35 @@ fn history_is_built_on_demand_and_evicted_when_idle() {
     clock.advance(301_000);
     env.table.evict_history_if_stale();
     assert_eq!(used(), before);
+}
+
+#[test]
+fn time_is_rejected_if_a_record_before_it_may_be_dated_ahead() {
+    let clock = Arc::<TestClock>::default();
+    let env = TestEnv::start(&SimulatedDisk::new(1), &clock);
+    set_lag(&env, 86_400_000);
+    let produce = |number: u8, at_ms: i64| {
+        let mut batch = BatchBuilder::new(Codec::None);
+        batch.push(at_ms, Some(&key(number)), Some(b"1"), &[]);
+        env.produce(&batch).unwrap();
+    };
+    let count_at = |ms: i64| {
+        wait(&env.node, async {
+            env.table.snapshot_at(AsOf::Time(ms)).await?.len().await
+        })
+    };
+    let is_rejected = |ms| count_at(ms).is_err_and(|error| error.to_string().contains("LogAppendTime"));
+    let start_ms = clock.wall_ms();
+    put(&env, [0]);
+    clock.advance(10_000);
+    put(&env, [1]);
+    produce(2, start_ms + 610_000);
+    assert!(is_rejected(start_ms + 10_000));
+    clock.advance(10_000);
+    put(&env, [3]);
+    clock.advance(3_600_000);
+    // No producer can be a day ahead, so this is an old event.
+    produce(4, start_ms - 86_400_000);
+    assert!(is_rejected(start_ms + 20_000));
+    assert_eq!((count_at(start_ms), count_at(clock.wall_ms())), (Ok(1), Ok(5)));
 }

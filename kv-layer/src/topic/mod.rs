@@ -350,7 +350,7 @@ impl Topic {
         let tables = self.readable_tables().await?;
         Ok(tables
             .iter()
-            .map(|it| it.last_stable_position().offset)
+            .map(|it| it.reader.committed())
             .fold(0, u64::wrapping_add_signed))
     }
 

@@ -75,9 +75,9 @@ impl TxnPart {
         let (table, reads, writes) = (&self.table, &self.reads, &self.writes);
         table.check_writable(writes)?;
         table.check_write_ids(&self.ids, writes)?;
-        table.check_no_transaction()?;
         let keys = reads.iter().map(|(key, _)| key);
         let keys = keys.chain(writes.iter().map(|write| &write.key));
+        table.check_not_held(keys.clone())?;
         table.check_unlocked(keys.clone(), unique)?;
         if table.backlog_bytes_if_over_limit().is_some() {
             return Err(Blocked::Retry);
@@ -87,7 +87,7 @@ impl TxnPart {
             table.check_disk_space().map_err(Blocked::Failed)?;
             table.check_memory_for_inserts(writes)?;
         }
-        table.check_phantoms(&self.searches)?;
+        table.check_phantoms(&self.searches, true)?;
         // Read the time once, so that no row expires between the checks.
         let now_ms = table.now_ms();
         table.delete_expired(table.expiry_tombstones(keys, now_ms))?;

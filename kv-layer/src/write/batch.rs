@@ -161,7 +161,8 @@ impl Table {
     ) -> Result<(), Blocked> {
         self.check_writable(&queued.writes)?;
         self.check_write_ids(&queued.ids, &queued.writes)?;
-        self.check_kafka_transactions(queued, now_ms)?;
+        let waits = self.waits_for_kafka_transactions(queued, now_ms);
+        self.check_not_held(queued.keys().filter(|_| waits))?;
         // A re-elected leader must verify its unique indexes before it relies on them.
         let writes_rows = || queued.writes.iter().any(|write| write.value.is_some());
         if self.partition.has_company() && writes_rows() && self.uniques.why_blocked().is_some() {
@@ -179,7 +180,7 @@ impl Table {
         }
         self.check_memory_for_inserts(&queued.writes)?;
         match &queued.read_set {
-            Some(read_set) => self.check_phantoms(&read_set.searches),
+            Some(read_set) => self.check_phantoms(&read_set.searches, waits),
             None => Ok(()),
         }
     }
@@ -208,22 +209,13 @@ impl Table {
         }
     }
 
-    /// Blocks during a Kafka transaction. A read-only request needs only stable records, unless isolation is strict.
-    fn check_kafka_transactions(&self, queued: &QueuedWrites, now_ms: i64) -> Result<(), Blocked> {
-        let only_reads = || {
-            queued.writes.is_empty()
-                && !self.partition.settings().is_strict
-                && self.expiry_tombstones(queued.observed_keys(), now_ms).is_empty()
-        };
-        match self.check_no_transaction() {
-            Err(Blocked::InTransaction) if only_reads() => {
-                match self.applied_offset() < self.last_stable_position().offset {
-                    true => Err(Blocked::Retry),
-                    false => Ok(()),
-                }
-            }
-            checked => checked,
-        }
+    /// Whether a request waits for the rows of open Kafka transactions. One that only reads is ordered before them instead, unless
+    /// isolation is strict or it has to delete an expired row.
+    fn waits_for_kafka_transactions(&self, queued: &QueuedWrites, now_ms: i64) -> bool {
+        !queued.writes.is_empty()
+            || !self.transactions.has_any()
+            || self.partition.settings().is_strict
+            || !self.expiry_tombstones(queued.observed_keys(), now_ms).is_empty()
     }
 
     /// Adds the writes that pass validation to the batch, and returns all outcomes.

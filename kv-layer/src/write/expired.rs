@@ -29,7 +29,7 @@ impl Table {
         }
         let (mut writes, mut bytes) = (Vec::new(), 0);
         for (hash, offset) in self.expiries.expired(self.now_ms(), MAX_CANDIDATES) {
-            if self.locks.find_lock(std::iter::once(hash)).is_some() {
+            if self.locks.find_lock(std::iter::once(hash)).is_some() || self.transactions.holds(hash) {
                 continue;
             }
             // An unreadable row must not block the deletion of others.

@@ -113,6 +113,10 @@ impl Table {
     ) -> Result<Vec<Decided>> {
         self.precheck_writes(&writes).await?;
         self.load_ledger(&read_set.ids).await?;
+        if self.transactions.has_any() {
+            // The client may have seen the rows of a Kafka transaction whose marker is not applied here yet.
+            self.apply_committed()?;
+        }
         loop {
             self.precheck_phantoms(&read_set.searches).await?;
             let clearance = self.get_clearance(&writes).await?;

@@ -11,7 +11,9 @@ use model::{AsStored, Condition, Error, Find, Matcher, PredicateRead, Ranking, R
 use storage::planted::Bug;
 
 use crate::runtime::yield_now;
-use crate::store::{Blocked, PendingRecord, Predicate, PredicateReads, for_each_batch, key_text, read_up_to};
+use crate::store::{
+    Blocked, OpenTransactions, PendingRecord, Predicate, PredicateReads, for_each_batch, key_text, read_up_to,
+};
 use crate::table::Table;
 
 /// How long validation tries to catch up with concurrent writers.
@@ -90,8 +92,9 @@ impl Table {
         Ok(())
     }
 
-    /// Checks the records that [`Table::precheck_phantoms`] has not covered. The caller must hold the gate.
-    pub(crate) fn check_phantoms(&self, searches: &PredicateReads) -> Result<(), Blocked> {
+    /// Checks the records that [`Table::precheck_phantoms`] has not covered. If `waits`, also blocks on the matches that an open Kafka
+    /// transaction has written. The caller must hold the gate.
+    pub(crate) fn check_phantoms(&self, searches: &PredicateReads, waits: bool) -> Result<(), Blocked> {
         if searches.is_empty() || Bug::SearchRestsOnNothing.is_planted() {
             return Ok(());
         }
@@ -111,6 +114,8 @@ impl Table {
             let locked = Blocked::Lock(lock);
             return Err(if is_certain { locked } else { or_timeout(locked) });
         }
+        // Read first, so that a batch that is applied meanwhile is not missed.
+        let transactional = self.transactions.read(OpenTransactions::appended_offsets);
         let (applied, pending) = self
             .pending
             .lock()
@@ -128,8 +133,30 @@ impl Table {
         });
         match found {
             Some(found) => Err(Blocked::Conflict(self.phantom_error(&found.key, found.offset))),
+            None if waits => self.check_undecided_phantoms(searches, &transactional),
             None => Ok(()),
         }
+    }
+
+    /// Blocks on a match that the scan found undecided, or in the transactional batches at these offsets.
+    fn check_undecided_phantoms(&self, searches: &PredicateReads, batches: &[i64]) -> Result<(), Blocked> {
+        if let Some((hash, offset)) = searches.undecided.lock().take() {
+            searches.checked_to.store(offset, Ordering::Relaxed);
+            return Err(Blocked::InTransaction(hash));
+        }
+        for offset in batches {
+            let read = read_up_to(&self.reader, *offset, self.reader.end(), 1).map_err(Blocked::Failed)?;
+            let Some((_, batch)) = read else { continue };
+            for record in self.records(&batch).map_err(Blocked::Failed)? {
+                let record = record.map_err(Blocked::Failed)?;
+                if let (Some(key), Some(value)) = (&record.key, &record.value)
+                    && searches.is_phantom(record.offset, key, value)
+                {
+                    return Err(Blocked::InTransaction(self.keydir.hash(key)));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Checks the next chunk of records below `end`, which must be applied. Returns whether there are more.
@@ -158,9 +185,15 @@ impl Table {
                 let (Some(key), Some(value)) = (&record.key, &record.value) else {
                     continue;
                 };
-                // Ignore an overwritten record: its successor is checked instead.
-                let is_latest = || self.keydir.is_latest(self.keydir.hash(key), record.offset);
-                if searches.is_phantom(record.offset, key, value) && is_latest() {
+                if !searches.is_phantom(record.offset, key, value) {
+                    continue;
+                }
+                // A commit updates the keydir before it releases the key. An overwritten record is ignored: its successor is
+                // checked instead.
+                let hash = self.keydir.hash(key);
+                if self.transactions.read(|open| open.is_undecided(hash, record.offset)) {
+                    searches.undecided.lock().get_or_insert((hash, record.offset));
+                } else if self.keydir.is_latest(hash, record.offset) {
                     return Err(self.phantom_error(key, record.offset));
                 }
             }

@@ -18,10 +18,12 @@ impl Table {
         if let Admitted::Copied { .. } = batch.admitted {
             // The source cluster has validated the batch, and its offsets may have gaps.
             self.has_unchecked.store(true, Ordering::Release);
-            return self.append_marker(batch, now_ms);
+            let _gate = self.gate.lock();
+            return self.append_untracked(|| self.partition.append_ungated(batch, None, now_ms));
         }
         if batch.header.attributes.is_control() {
-            return self.append_marker(batch, now_ms);
+            let _gate = self.gate.lock();
+            return self.partition.append_ungated(batch, None, now_ms);
         }
         if self.is_view {
             return Err(AppendError::Record {
@@ -71,9 +73,8 @@ impl Table {
         let unique = self.uniques.refresh_unique_keys(&unique, values());
         if is_new {
             self.admit_records(&records)?;
-            self.admit_transactional(&batch.header)?;
             let keys = records.iter().flatten().filter_map(|record| record.key.as_ref());
-            self.check_strict_locks(&batch.header, keys.map(|key| self.keydir.hash(key)))?;
+            self.admit_keys(&batch.header, keys.map(|key| self.keydir.hash(key)))?;
             let now_ms = self.node.clock().wall_ms();
             if let Some(duplicate) = self.check_batch_unique(batch, records.as_deref(), &unique, now_ms)? {
                 return Ok(duplicate);
@@ -88,8 +89,11 @@ impl Table {
             }
             appended
         };
-        if batch.header.is_of_transaction() || self.reader.is_in_transaction() {
-            return self.append_untracked(|| append(epoch));
+        if batch.header.is_of_transaction() {
+            return match &records {
+                Ok(records) => self.append_transactional(batch, records, || append(epoch)),
+                Err(_) => self.append_untracked(|| append(epoch)),
+            };
         }
         let base = self.reader.end_offset();
         let mut replaced = Vec::new();

@@ -29,8 +29,8 @@ pub struct Search {
     prefetched: usize,
     /// The rows already returned. A row can have several entries, and gain new ones during the search.
     seen: HashSet<KeyHash>,
-    /// The applied offset at the start. `None` after the later writes were read.
-    start_offset: Option<i64>,
+    /// [`Table::deferred_range`] at the start. `None` after the later writes were read.
+    start: Option<Range<i64>>,
     /// The record offset in the index entry of the row returned last. `None` unless that entry is in the final range,
     /// the only one that is in sort order.
     ordered_offset: Option<i64>,
@@ -67,7 +67,7 @@ impl Table {
         budget: &mut ReadBudget,
     ) -> Option<Vec<Row>> {
         self.is_nearly_applied().then(|| self.apply_committed())?.ok()?;
-        let (start, mut found) = (self.applied_offset(), Vec::new());
+        let (start, mut found) = (self.deferred_range(), Vec::new());
         let mut add = |hash| match found.contains(&hash) {
             true => Some(()),
             false => budget.admits(self, hash).then(|| found.push(hash)),
@@ -122,7 +122,7 @@ impl Table {
             found: Vec::new().into_iter(),
             prefetched: 0,
             seen: HashSet::new(),
-            start_offset: Some(self.applied_offset()),
+            start: Some(self.deferred_range()),
             ordered_offset: None,
             scan: (!is_indexed).then(|| self.scan()).transpose()?,
         })
@@ -166,7 +166,7 @@ impl Iterator for Search {
             }
             if let Some((hash, offset)) = self.found.next() {
                 self.prefetched -= 1;
-                self.ordered_offset = (self.ranges.is_empty() && self.start_offset.is_some()).then_some(offset);
+                self.ordered_offset = (self.ranges.is_empty() && self.start.is_some()).then_some(offset);
                 if self.seen.insert(hash)
                     && let Some(row) = self.table.latest_row(hash).transpose()
                 {
@@ -185,7 +185,7 @@ impl Iterator for Search {
                             Ok(Vec::new())
                         })
                 }
-                None => self.table.keys_written_since(self.start_offset.take()?).map(|written| {
+                None => self.table.keys_written_since(self.start.take()?).map(|written| {
                     let unplaced = written.into_iter().map(|hash| (hash, i64::MAX));
                     unplaced.collect()
                 }),

@@ -1,7 +1,7 @@
-//! Expired rows of a replicated table while a Kafka transaction is open in its partition.
+//! Expired rows of a replicated table that a Kafka transaction holds.
 //!
-//! A replicated row expires when the leader writes its tombstone. The leader cannot do that during an open transaction,
-//! which may have written the same key. Instead it sends the reader's replica a time, by its own clock, up to which
+//! A replicated row expires when the leader writes its tombstone. For a held key it cannot, because the tombstone would replace the
+//! transaction's record. Instead it sends the reader's replica a time, by its own clock, up to which
 //! expired rows are hidden.
 //!
 //! Invariant: that time is [`MAX_CLOCK_SKEW_MS`] in the past. So every other replica whose clock is within that bound finds these rows
@@ -15,11 +15,9 @@ use crate::table::Table;
 pub(crate) const MAX_CLOCK_SKEW_MS: i64 = 1_000;
 
 impl Table {
-    /// On the leader: if an open Kafka transaction prevents deleting expired rows, returns the expiry time up to which
-    /// replicas must hide them instead.
-    pub(crate) fn blocked_expiry_cutoff_ms(&self) -> Option<i64> {
-        let is_blocked = self.reader.is_in_transaction() || self.reader.has_unstable();
-        is_blocked.then(|| self.now_ms() - MAX_CLOCK_SKEW_MS)
+    /// On the leader: the expiry time up to which replicas must hide the held rows.
+    pub(crate) fn held_expiry_cutoff_ms(&self) -> i64 {
+        self.now_ms() - MAX_CLOCK_SKEW_MS
     }
 
     /// Hides the rows that expired by this time, capped at the local time in case the leader's clock is far ahead.

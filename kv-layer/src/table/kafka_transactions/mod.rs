@@ -1,74 +1,100 @@
-//! Kafka transactions in a table's partition. The table has what `read_committed` shows: all records below the last stable offset that
-//! were not aborted.
+//! Kafka transactions in a table's partition.
+//!
+//! A key's row is its last committed record that is either not transactional or has a commit marker. The table therefore reads past the
+//! last stable offset, and defers the records of open transactions until their markers ([`markers`]). Once no transaction is open, it
+//! equals what compaction keeps and what `read_committed` shows.
 //!
 //! Invariants:
-//! - the table's own writes are appended only if no transaction is open and all finished ones are applied. They are therefore validated
-//!   against everything before them, and are readable as soon as they are committed;
-//! - no Kafka transaction starts while a multi-partition transaction holds locks here, because its rows are still to be appended;
-//! - the records from a transaction's first batch to the last marker are not tracked as pending. Until they are applied, readers catch
-//!   up with the log and writers wait.
+//! - a key's row only moves to higher offsets: a commit does not replace a later record;
+//! - a transaction holds its keys from their append until their rows are in the keydir. The table's own writes wait for held keys
+//!   ([`locks`]), so they are never validated against a row that a marker can still change;
+//! - a record below the applied offset can still become a row, but none below [`Table::decided_offset`].
 
 pub(super) mod expired;
-mod strict_isolation;
+mod locks;
+mod markers;
 
-use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use consensus::{Append, AppendError};
-use model::{Error, Result};
 use parking_lot::Mutex;
 use storage::log::LogPosition;
-use storage::planted::Bug;
-use storage::record_batch::{BatchHeader, ProducedBatch};
+use storage::record_batch::{ProducedBatch, Record};
 use tokio::sync::watch;
 
 use super::Table;
-use crate::store::Blocked;
-use strict_isolation::UnstableKeys;
+use crate::store::{KeyHash, OpenTransactions, TransactionRecords};
 
-/// How long a request waits for Kafka transactions to finish. It is shorter than a producer's wait for a lock, so in a
-/// deadlock the table's commit fails first.
-const TRANSACTION_WAIT_MS: u64 = 3_000;
-/// The maximum delay of a new Kafka transaction after the last one, so that waiting writers can proceed.
-const WRITER_PRIORITY_MS: u64 = 200;
-
-/// A table's state for Kafka transactions.
+/// A table's state for Kafka transactions. It is derived from the log, so it survives restarts and failovers.
 #[derive(Default)]
 pub(crate) struct KafkaTransactions {
-    /// The pending window may lack records below this offset.
+    open: Mutex<OpenTransactions>,
+    /// Lets tables without transactions skip the mutex. Changes under it.
+    has_any: AtomicBool,
+    /// The pending window and `open` may lack records below this offset.
     untracked_below: AtomicI64,
     /// Wakes the waiters to recheck their condition.
     changed: watch::Sender<()>,
-    /// The number of waiting writers.
-    writers: AtomicUsize,
-    /// Waiting writers have priority over new transactions until this monotonic time.
-    priority_until_ms: AtomicU64,
-    unstable: Mutex<UnstableKeys>,
     /// Rows that expire by this time are hidden from readers (see [`expired`]). 0 until a leader has sent a time.
     hidden_until_ms: AtomicI64,
 }
 
 impl KafkaTransactions {
-    /// Wakes the waiters, because the last stable offset may have moved or time has passed.
+    /// Wakes the waiters, because a marker may have been committed or time has passed.
     pub(crate) fn wake(&self) {
         if self.changed.receiver_count() > 0 {
             self.changed.send_replace(());
         }
     }
-}
 
-/// Counts as a waiting writer until it is dropped.
-struct WaitingWriterGuard<'t>(&'t AtomicUsize);
+    pub(crate) fn has_any(&self) -> bool {
+        self.has_any.load(Ordering::Acquire)
+    }
 
-impl Drop for WaitingWriterGuard<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::AcqRel);
+    /// Whether a transaction holds this key.
+    pub(crate) fn holds(&self, key: KeyHash) -> bool {
+        self.read(|open| open.holders(key).next().is_some())
+    }
+
+    /// Inspects the open transactions. Returns the default if there are none.
+    pub(crate) fn read<T: Default>(&self, read: impl FnOnce(&OpenTransactions) -> T) -> T {
+        match self.has_any() {
+            true => read(&self.open.lock()),
+            false => T::default(),
+        }
+    }
+
+    /// Removes something from the open transactions, if there are any.
+    pub(crate) fn release(&self, release: impl FnOnce(&mut OpenTransactions)) {
+        if self.has_any() {
+            self.update(release);
+        }
+    }
+
+    fn update(&self, update: impl FnOnce(&mut OpenTransactions)) {
+        let mut open = self.open.lock();
+        update(&mut open);
+        self.has_any.store(!open.is_empty(), Ordering::Release);
     }
 }
 
 impl Table {
-    /// The last stable offset, up to which records are applied.
+    /// The last stable offset, which limits the readers that follow the log in order.
     pub(crate) fn last_stable_position(&self) -> LogPosition {
         self.reader.watermarks().stable
+    }
+
+    /// No record below this offset can become a row anymore.
+    pub(crate) fn decided_offset(&self) -> i64 {
+        self.deferred_range().start
+    }
+
+    /// From the first record that waits for its marker to the applied offset. Empty if no transaction is open.
+    pub(crate) fn deferred_range(&self) -> Range<i64> {
+        let applied = self.applied_offset();
+        let first = self.transactions.read(OpenTransactions::first_deferred);
+        first.map_or(applied, |first| first.min(applied))..applied
     }
 
     /// Whether all records that bypassed the pending window are applied.
@@ -81,7 +107,7 @@ impl Table {
         self.transactions.untracked_below.store(end, Ordering::Release);
     }
 
-    /// Appends a batch during a Kafka transaction, bypassing the pending window. The caller must hold the gate.
+    /// Appends a batch whose keys are unknown, bypassing the pending window. The caller must hold the gate.
     pub(crate) fn append_untracked(
         &self,
         append: impl FnOnce() -> Result<Append, AppendError>,
@@ -96,81 +122,25 @@ impl Table {
         appended
     }
 
-    /// Appends a transaction marker, or a batch that a cluster link has copied, without validation.
-    pub(crate) fn append_marker(&self, batch: &ProducedBatch, now_ms: i64) -> Result<Append, AppendError> {
-        let _gate = self.gate.lock();
-        let appended = self.append_untracked(|| self.partition.append_ungated(batch, None, now_ms))?;
-        if !self.reader.is_in_transaction() && self.transactions.writers.load(Ordering::Acquire) > 0 {
-            let until_ms = self.node.clock().monotonic_ms() + WRITER_PRIORITY_MS;
-            self.transactions.priority_until_ms.store(until_ms, Ordering::Release);
-            self.transactions.wake();
+    /// Appends a transactional batch, and holds its keys. The caller must hold the gate, so the marker cannot precede that.
+    pub(crate) fn append_transactional(
+        &self,
+        batch: &ProducedBatch,
+        records: &[Record],
+        append: impl FnOnce() -> Result<Append, AppendError>,
+    ) -> Result<Append, AppendError> {
+        let appended = append()?;
+        if let Append::Written(written) = &appended {
+            let offsets = written.start.offset..written.end.offset;
+            let keys = records.iter().zip(offsets.clone());
+            let keys = keys.filter_map(|(record, offset)| Some((self.keydir.hash(record.key.as_ref()?), offset)));
+            let records = TransactionRecords {
+                producer_id: batch.header.producer_id,
+                keys: keys.collect(),
+                offsets,
+            };
+            self.transactions.update(|open| open.add_appended(records));
         }
         Ok(appended)
-    }
-
-    /// Checks whether a transactional batch may be appended now. The caller must hold the gate.
-    pub(crate) fn admit_transactional(&self, header: &BatchHeader) -> Result<(), AppendError> {
-        if !header.is_of_transaction() {
-            return Ok(());
-        }
-        if self.has_unique_index() {
-            let topic = &self.partition.topic;
-            return Err(AppendError::Record {
-                record: 0,
-                reason: format!(
-                    "table {topic} has a unique index and rejects transactional records: produce without transactional.id, or drop the index"
-                ),
-                rests_on: None,
-            });
-        }
-        let is_writers_turn =
-            || self.node.clock().monotonic_ms() < self.transactions.priority_until_ms.load(Ordering::Acquire);
-        match !self.reader.is_in_transaction() && (self.locks.any_locked() || is_writers_turn()) {
-            true => Err(AppendError::Held),
-            false => Ok(()),
-        }
-    }
-
-    /// Blocks table writes until all Kafka transactions are finished and applied. The caller must hold the gate.
-    pub(crate) fn check_no_transaction(&self) -> Result<(), Blocked> {
-        if Bug::WriteBehindOpenTransaction.is_planted() {
-            return Ok(());
-        }
-        if self.reader.is_in_transaction() {
-            return Err(Blocked::InTransaction);
-        }
-        if !self.has_applied_untracked() {
-            return Err(Blocked::Retry);
-        }
-        self.transactions.priority_until_ms.store(0, Ordering::Release);
-        Ok(())
-    }
-
-    /// Waits, as a writer, until no Kafka transaction is open.
-    pub(crate) async fn await_kafka_transactions(&self) -> Result<()> {
-        self.transactions.writers.fetch_add(1, Ordering::AcqRel);
-        let _waiting = WaitingWriterGuard(&self.transactions.writers);
-        self.wait_until(|| !self.reader.is_in_transaction() || !self.is_ready_leader())
-            .await
-    }
-
-    async fn wait_until(&self, is_done: impl Fn() -> bool) -> Result<()> {
-        let until_ms = self.node.clock().monotonic_ms() + TRANSACTION_WAIT_MS;
-        let mut changed = self.transactions.changed.subscribe();
-        while !is_done() {
-            if !self.serves() {
-                return Err(self.out_of_service_error());
-            }
-            if self.node.clock().monotonic_ms() >= until_ms {
-                return Err(Error::Unavailable(format!(
-                    "a Kafka transaction is open in {} since offset {}; the request had no effect: retry after it ends",
-                    self.partition,
-                    self.last_stable_position().offset
-                )));
-            }
-            // Cannot fail: the sender lives as long as the table.
-            let _ = changed.changed().await;
-        }
-        Ok(())
     }
 }

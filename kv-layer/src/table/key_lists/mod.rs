@@ -14,7 +14,7 @@ use model::Result;
 use storage::log::{KEYS, Segment, Watermarks};
 
 use super::Table;
-use crate::store::{SHARDS, unavailable};
+use crate::store::{OpenTransactions, SHARDS, unavailable};
 use file::{KeyList, KeyListFingerprint};
 use write::KeyListWriter;
 
@@ -59,7 +59,7 @@ impl KeyLists {
 }
 
 impl Table {
-    /// Loads all stable records: from the key lists, and from the log where there are none.
+    /// Loads all committed records: from the key lists, which have only stable ones, and from the log where there are none.
     pub(crate) fn load(&self) -> Result<()> {
         let limit = self.last_stable_position().offset;
         let segments = self.reader.segments();
@@ -94,7 +94,7 @@ impl Table {
             }
         }
         self.load_key_lists(run)?;
-        self.apply_to(limit)
+        self.apply_committed()
     }
 
     /// Loads consecutive key lists, each given with its end offset. If one is corrupt, `applied` does not advance, and
@@ -141,6 +141,8 @@ impl Table {
                 .try_fold(true, |all, one: Result<bool>| Ok(all & one?))
         })?;
         if is_intact {
+            // The log may have been read past `end` already. That part is applied again.
+            self.transactions.release(OpenTransactions::clear_deferred);
             self.set_applied(end);
         } else {
             tracing::warn!(target: LOG_TARGET, partition = %self.partition, "a key list is corrupt; reading the log instead");

@@ -12,6 +12,8 @@ use model::{Error, Result, encode};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use storage::disk::DiskFile;
 
+use super::TableAsOf;
+use super::timestamp_order::TimestampOrder;
 use crate::store::{
     CachePriority, FileLocation, Location, Memory, READ_BYTES, RecordKind, Reservation, for_each_batch, for_each_key,
     read_stable,
@@ -74,6 +76,8 @@ pub(super) struct History {
     keys: RwLock<VersionsByKey>,
     files: Mutex<Vec<Arc<dyn DiskFile>>>,
     memory: Reservation,
+    timestamps: Mutex<TimestampOrder>,
+    timestamps_memory: Reservation,
 }
 
 #[derive(Default)]
@@ -91,6 +95,8 @@ impl History {
             keys: RwLock::default(),
             files: Mutex::default(),
             memory: Reservation::new(memory),
+            timestamps: Mutex::default(),
+            timestamps_memory: Reservation::new(memory),
         }
     }
 
@@ -122,6 +128,21 @@ impl History {
         })?;
         self.memory.set_cached_bytes(keys.bytes);
         Ok(true)
+    }
+
+    /// Rejects a snapshot whose time is ambiguous in the log below `end`. Returns `false` after a chunk of the log, if there is more
+    /// to read.
+    pub(super) fn check_timestamp_order(&self, snapshot: &TableAsOf, end: i64) -> Result<bool> {
+        let Some(next_ms) = snapshot.next_ms else {
+            return Ok(true);
+        };
+        let mut timestamps = self.timestamps.lock();
+        if !timestamps.read_next(&snapshot.table, &(snapshot.until..end))? {
+            return timestamps.check(snapshot, next_ms).map(|()| true);
+        }
+        self.timestamps_memory.set_cached_bytes(timestamps.size());
+        drop(timestamps);
+        self.check_memory(&snapshot.table).map(|()| false)
     }
 
     fn check_memory(&self, table: &Table) -> Result<()> {

@@ -9,6 +9,7 @@
 mod history;
 mod retention;
 mod rows;
+mod timestamp_order;
 
 use std::sync::Arc;
 
@@ -43,6 +44,8 @@ pub(crate) struct TableAsOf {
     at_ms: i64,
     /// The table stayed in this state at least until this time, because the next record has a later timestamp.
     valid_to_ms: i64,
+    /// In a read by time, the timestamp of the record at `until`, if there is one.
+    next_ms: Option<i64>,
 }
 
 impl Table {
@@ -53,7 +56,7 @@ impl Table {
             AsOf::Revision(revision) => self.at_revision(revision)?,
         };
         snapshot.check_retained()?;
-        self.apply_to(snapshot.until)?;
+        self.apply_committed()?;
         Ok(snapshot)
     }
 
@@ -64,45 +67,45 @@ impl Table {
             return Err(AsOf::refusal(reason));
         }
         let first_later = || {
-            let stable = self.last_stable_position();
-            let found = self.reader.offset_for_timestamp(ms + 1, stable, self.max_decompressed);
-            found.map(|found| (found.map(|found| found.offset), stable.offset))
+            let end = self.reader.high_watermark();
+            let found = self.reader.offset_for_timestamp(ms + 1, end, self.max_decompressed);
+            found.map(|found| found.map_or((end.offset, None), |found| (found.offset, Some(found.timestamp))))
         };
-        let until = match first_later().map_err(unavailable)? {
-            (Some(offset), _) => offset,
+        let (until, next_ms) = match first_later().map_err(unavailable)? {
+            found @ (_, Some(_)) => found,
             // Uncommitted records may belong to that time too. Wait for them, so that the read is repeatable.
-            (None, _) => {
+            (_, None) => {
                 self.settle_all().await?;
-                let (offset, end) = first_later().map_err(unavailable)?;
-                offset.unwrap_or(end)
+                first_later().map_err(unavailable)?
             }
         };
         if until > self.reader.start_offset() {
             // Verify the CRC of the previous batch, because the search skipped it by its timestamp.
-            read_up_to(&self.reader, until - 1, self.last_stable_position(), 1)?;
+            read_up_to(&self.reader, until - 1, self.reader.high_watermark(), 1)?;
         }
         Ok(TableAsOf {
             table: self.clone(),
             until,
             at_ms: ms,
             valid_to_ms: ms,
+            next_ms,
         })
     }
 
     fn at_revision(self: &Arc<Self>, revision: Revision) -> Result<TableAsOf> {
-        let (partition, stable) = (&self.partition, self.last_stable_position());
+        let (partition, end) = (&self.partition, self.reader.high_watermark());
         if revision.partition != partition.id.partition {
             return Err(AsOf::refusal(format!(
                 "revision {revision} belongs to partition {} and does not apply to {partition}: use a time",
                 revision.partition
             )));
         }
-        if !(self.reader.start_offset()..stable.offset).contains(&revision.offset) {
+        if !(self.reader.start_offset()..end.offset).contains(&revision.offset) {
             let reason = format!("table {} has no revision {revision}", partition.topic);
             return Err(AsOf::refusal(reason));
         }
         let until = revision.offset + 1;
-        let valid_to_ms = match read_up_to(&self.reader, until, stable, 1)? {
+        let valid_to_ms = match read_up_to(&self.reader, until, end, 1)? {
             Some((_, next)) => {
                 let next = BatchHeader::parse(&next).map_err(unavailable)?;
                 next.max_timestamp.saturating_sub(1)
@@ -115,6 +118,7 @@ impl Table {
             until,
             at_ms: written.map_or(valid_to_ms, |record| record.timestamp),
             valid_to_ms,
+            next_ms: None,
         })
     }
 
@@ -147,9 +151,11 @@ impl TableAsOf {
     /// Returns the row of a key, which is given in stored form.
     pub(crate) async fn get(&self, key: &Bytes) -> Result<Option<Row>> {
         let table = &self.table;
-        let row = match table.stored_row(table.keydir.hash(key))? {
+        let hash = table.keydir.hash(key);
+        let is_decided = !table.is_held_below(hash, self.until);
+        let row = match table.stored_row(hash)? {
             // The row has not changed since that point.
-            Some(row) if row.offset < self.until => Some(row),
+            Some(row) if row.offset < self.until && is_decided => Some(row),
             _ => {
                 let history = self.history().await?;
                 let version = history.version_of(table, key, self.until);
@@ -172,6 +178,8 @@ impl TableAsOf {
     /// Returns a history that covers all records of this snapshot.
     async fn history(&self) -> Result<Arc<History>> {
         let table = &self.table;
+        // A transaction that commits counts from its records.
+        table.await_stable(self.until).await?;
         for _ in 0..MAX_HISTORY_REBUILDS {
             table.evict_history_if_stale();
             let history = {
@@ -185,6 +193,10 @@ impl TableAsOf {
                 .read_next(table, self.until)
                 .inspect_err(|_| table.discard_history())?
             {
+                yield_now().await;
+            }
+            let end = table.reader.committed();
+            while !history.check_timestamp_order(self, end)? {
                 yield_now().await;
             }
             // An outdated history may contain a row but lack its tombstone, which compaction removed before it was

@@ -1,6 +1,7 @@
 //! The cluster simulation's scheduler, network and fault injection.
 
 mod expired;
+mod kafka_transactions;
 mod unique;
 mod wrong_clock;
 

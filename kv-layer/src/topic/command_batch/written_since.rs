@@ -17,12 +17,16 @@ use crate::topic::Topic;
 const MAX_SCAN_BYTES: usize = 256 << 20;
 
 impl Topic {
-    /// The offset in a key's partition below which all records are visible to reads; 0 if the topic does not exist.
+    /// The offset in a key's partition below which no record can still change its row; 0 if the topic does not exist.
     pub async fn visible_end(&self, key: &[u8]) -> Result<i64> {
-        Ok(self
-            .locate_key(key)
-            .await?
-            .map_or(0, |(_, table)| table.last_stable_position().offset))
+        let Some((key, table)) = self.locate_key(key).await? else {
+            return Ok(0);
+        };
+        let marks = table.reader.watermarks();
+        match marks.stable.offset < marks.committed.offset && table.is_undecided(&key) {
+            true => Ok(marks.stable.offset),
+            false => Ok(marks.committed.offset),
+        }
     }
 
     /// Whether any key may have been given a value at or after the offset paired with it, even if it was deleted again.

@@ -308,7 +308,7 @@ impl WatchedPartition {
             return Ok(Vec::new());
         };
         if from < self.snapshot_end {
-            table.apply_to(self.snapshot_end)?;
+            table.apply_committed()?;
         }
         let (mut changes, mut next) = (Vec::new(), from);
         for_each_batch(&bytes, |_, header, batch| {
@@ -329,6 +329,14 @@ impl WatchedPartition {
         Ok(changes)
     }
 
+    /// Whether a record below `snapshot_end` is delivered. If an open Kafka transaction holds back its key's latest record, the earlier
+    /// ones stand in for it.
+    fn is_in_snapshot(&self, key: &[u8], offset: i64) -> bool {
+        let (table, keydir) = (&self.table, &self.table.keydir);
+        let latest = keydir.find(keydir.hash(key)).map(|location| location.offset);
+        latest.is_some_and(|latest| latest == offset || latest >= table.last_stable_position().offset)
+    }
+
     fn record_to_change(&self, record: Record, prefix: &[u8]) -> Option<Change> {
         let layout = &self.table.layout;
         let key = record.key.clone().filter(|key| layout.accepts_key(self.number, key))?;
@@ -337,8 +345,7 @@ impl WatchedPartition {
         if !shown.starts_with(prefix) || (self.table.is_view && is_reserved()) {
             return None;
         }
-        let keydir = &self.table.keydir;
-        if record.offset < self.snapshot_end && !keydir.is_latest(keydir.hash(&key), record.offset) {
+        if record.offset < self.snapshot_end && !self.is_in_snapshot(&key, record.offset) {
             return None;
         }
         let revision = Revision {

@@ -33,7 +33,7 @@ pub(super) fn decode(table: &Table, changes: &mut [Change]) -> Result<()> {
 }
 
 fn is_latest(table: &Table, row: &KvRow) -> Result<bool> {
-    table.apply_to(table.last_stable_position().offset)?;
+    table.apply_committed()?;
     let key = table.layout.keys.stored(&row.key)?;
     Ok(table.keydir.is_latest(table.keydir.hash(&key), row.revision.offset))
 }

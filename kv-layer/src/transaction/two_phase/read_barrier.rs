@@ -111,14 +111,17 @@ impl Cluster {
             if !table.is_due_for_expiry(key)? {
                 return Ok(Response::Is(true));
             }
-            if let Some(until_ms) = table.blocked_expiry_cutoff_ms() {
-                return Ok(Response::At(Some(until_ms)));
-            }
-            match key {
-                Some(key) => table.expire_row(key),
-                None => _ = table.end_rows(),
-            }
+            let is_held = match key {
+                Some(key) => {
+                    table.expire_row(key);
+                    table.transactions.holds(table.keydir.hash(key))
+                }
+                None => table.end_rows().is_empty() && table.transactions.has_any(),
+            };
             table.settle_all().await?;
+            if is_held {
+                return Ok(Response::At(Some(table.held_expiry_cutoff_ms())));
+            }
         }
         Ok(Response::Is(false))
     }

@@ -162,7 +162,7 @@ impl Table {
         })?;
 
         self.delete_expired(expired).map_err(|blocked| match blocked {
-            Blocked::Retry | Blocked::Revalidate | Blocked::InTransaction => AppendError::NotReady,
+            Blocked::Retry | Blocked::Revalidate | Blocked::InTransaction(_) => AppendError::NotReady,
             Blocked::Lock(lock) => lock.producer_error(),
             Blocked::Failed(error) | Blocked::Conflict(error) => AppendError::NotChecked(error.to_string()),
         })?;

@@ -111,7 +111,7 @@ impl Table {
                     return false;
                 };
                 // A placeholder until the file is complete.
-                let (from, last) = (self.applied_offset(), None);
+                let (from, last) = (self.decided_offset(), None);
                 let previous = saves.saved.insert(to_save.identity, SavedPosition { from, last });
                 saves.is_first_save = previous.is_none();
                 match IndexFileWriter::begin(self, to_save) {
@@ -148,7 +148,7 @@ impl Table {
     }
 
     fn next_index_to_save(&self, saves: &SavedIndexes, is_full_save: bool) -> Option<IndexToSave> {
-        let applied = self.applied_offset();
+        let applied = self.decided_offset();
         let ratio = match is_full_save {
             true => FULL_SAVE_RATIO,
             false => SAVE_RATIO,

@@ -20,7 +20,7 @@ impl Table {
         let identity = self.index_fingerprint(&IndexKind::for_index_fields(index));
         let saved = IndexFile::open(self.reader.files(), identity);
         let saved = saved.inspect_err(|reason| unusable(reason)).ok()??;
-        if !saved.checkpoint.last.is_committed_in_log(&self.reader) || saved.checkpoint.from > self.applied_offset() {
+        if !saved.checkpoint.last.is_committed_in_log(&self.reader) || saved.checkpoint.from > self.decided_offset() {
             return None;
         }
         let (mut segments, mut chunk, mut position) = (Vec::new(), Vec::new(), 0);

@@ -18,7 +18,7 @@ const SYNC_BYTES: u64 = 16 << 20;
 pub(super) struct IndexFileWriter {
     definition: Arc<IndexDefinition>,
     pub(super) identity: IndexFingerprint,
-    /// The applied offset when writing started.
+    /// The decided offset when writing started.
     from: i64,
     /// The start key of the next block.
     next: Box<[u8]>,
@@ -34,7 +34,7 @@ impl IndexFileWriter {
         Ok(IndexFileWriter {
             definition: index.definition,
             identity: index.identity,
-            from: table.applied_offset(),
+            from: table.decided_offset(),
             next: Box::default(),
             file: NewFile::begin(files, &index.identity.path(files)).map_err(unavailable)?,
             len: 0,

@@ -34,10 +34,10 @@ impl TextIndex {
             table.mark_index_used(&self.used_ms);
             table.check_index_memory(&IndexKind::for_index_fields(&self.index))?;
         }
-        let end = table.applied_offset();
+        let end = table.decided_offset();
         self.index_records(table, &mut state, end)?;
-        // The keydir decides which records are indexed, so an unapplied row would be skipped for good.
-        assert!(state.indexed_to <= end, "a text index passed the applied offset");
+        // The keydir decides which records are indexed, so an undecided row would be skipped for good.
+        assert!(state.indexed_to <= end, "a text index passed the decided offset");
         state.is_built |= state.indexed_to >= end;
         let (rows, new) = (state.shelf.rows(), state.indexed_to - state.saved_to.unwrap_or(0));
         let should_save =

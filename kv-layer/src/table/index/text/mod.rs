@@ -69,7 +69,7 @@ impl TextIndexes {
         }
     }
 
-    /// Schedules the indexes that lag too far behind the applied offset `end`.
+    /// Schedules the indexes that lag too far behind the decided offset `end`.
     pub(crate) fn on_applied(&self, end: i64) {
         if self.has_any.load(Ordering::Acquire) {
             let is_due = |text: &&Arc<TextIndex>| end - text.state.borrow().indexed_to >= MAX_IDLE_LAG;

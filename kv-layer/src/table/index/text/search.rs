@@ -23,7 +23,7 @@ pub(crate) struct TextMatches {
     unindexed: Vec<(KeyHash, i64, Counts)>,
     /// Rows that were overwritten during the search, so their content is unknown.
     pub(crate) unknown: Vec<KeyHash>,
-    /// The search has covered all records below this offset.
+    /// A row that changes during the search gets at least this offset.
     pub(crate) end: i64,
 }
 
@@ -33,7 +33,7 @@ impl Table {
         self.apply_committed()?;
         let (text, end) = match self.text_index(index) {
             Err(Error::Full(_)) => return Ok(()),
-            text => (text?, self.applied_offset()),
+            text => (text?, self.decided_offset()),
         };
         self.mark_index_used(&text.used_ms);
         let mut state = text.state.subscribe();
@@ -64,17 +64,18 @@ impl Table {
         };
         // Read `end` after the snapshot, so that it includes the successor of any record that the index has skipped.
         self.apply_committed()?;
-        let (end, picker) = (self.applied_offset(), index.picker());
+        let (deferred, picker) = (self.deferred_range(), index.picker());
+        let end = deferred.start;
         let (mut unindexed, mut unknown) = (Vec::new(), Vec::new());
-        while indexed_to < end {
-            indexed_to = self.visit_values(indexed_to, end, |hash, offset, value| {
+        while indexed_to < deferred.end {
+            indexed_to = self.visit_values(indexed_to, deferred.end, |hash, offset, value| {
                 match self.keydir.find(hash).map(|location| location.offset) {
-                    Some(latest) if latest >= end => unknown.push(hash),
                     Some(latest) if latest == offset => {
                         let counts = terms.count(&extract_field(&picker, value));
                         stats.add(&counts);
                         unindexed.extend(counts.has_all().then_some((hash, offset, counts)));
                     }
+                    Some(latest) if latest >= end => unknown.push(hash),
                     _ => {}
                 }
                 Ok(())

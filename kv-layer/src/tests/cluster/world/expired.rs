@@ -5,14 +5,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::{End, Precondition, Result, Values};
 use node::Clock;
-use storage::compression::Codec;
-use storage::record_batch::{Admission, Admitted, BatchBuilder, BatchHeader, Marker, ProducedBatch};
 
+use super::kafka_transactions::{begin_transaction, commit_transaction};
 use super::{NODES, STEP_MS, World};
 use crate::Topic;
 use crate::tests::cluster::clients::{Client, LEASES};
 
-const PRODUCER: i64 = 7;
 const TTL_MS: u64 = 2_000;
 
 fn leases(client: Client) -> Topic {
@@ -77,14 +75,7 @@ fn expired_rows_are_absent_while_a_kafka_transaction_is_open() {
         let (node, partition) = (world.node(leader).clone(), replica(&world, leader));
         world.run_client(leader, write_rows);
 
-        let mut batch = BatchBuilder::new(Codec::None).producer(PRODUCER, 0, 0).transactional();
-        batch.push(7, Some(b"rewritten"), Some(b""), &[]);
-        let bytes = batch.build();
-        let mut batch = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
-        if let Admission::ToVerify(guard) = partition.admission(PRODUCER, 0).unwrap() {
-            batch.admitted = Admitted::Verified(guard);
-        }
-        node.append(&partition, &batch).unwrap();
+        begin_transaction(&node, &partition, b"rewritten");
 
         // By every clock they have expired, but by less than the skew that is allowed for.
         world.wait_ms(TTL_MS + 420);
@@ -94,13 +85,7 @@ fn expired_rows_are_absent_while_a_kafka_transaction_is_open() {
                 false => world.run_client(id, expect_expired_by_scan),
             }
         }
-        let marker = Marker {
-            producer_id: PRODUCER,
-            producer_epoch: 0,
-            coordinator_epoch: 0,
-            commits: true,
-        };
-        node.append_marker(&partition, marker, false).unwrap();
+        commit_transaction(&node, &partition);
         world.wait_ms(200);
         (1..=NODES).for_each(|id| world.run_client(id, expect_committed));
     }

@@ -83,7 +83,8 @@ impl Table {
             constraint.ok_or_else(|| self.index_building_error(name))
         };
         let constraints = query.0.iter().map(constraint).collect::<Result<_, _>>()?;
-        self.check_no_transaction().map(|()| constraints)
+        // No Kafka transaction is open while a constraint is enforced.
+        self.check_not_held([]).map(|()| constraints)
     }
 
     /// The earliest intent for any of the values, or a transaction's lock on one. The caller must hold the gate.
