@@ -38,7 +38,7 @@ ANSWERS = {
 
 # psql's commands, with a part of what each prints, and those that find nothing.
 LISTINGS = {
-    r"\d": "users", r"\d+": "users", r"\d+ users": "score|double precision||||plain", r"\d shop*": "timestamp with time zone", r"\dt+": "users",
+    r"\d": "users", r"\d+": "users", r"\d+ users": "score|numeric||||plain", r"\d shop*": "timestamp with time zone", r"\dt+": "users",
     r"\dtS": "pg_class", r"\d pg_class": "relname|name", r"\l": "weir|weir|UTF8", r"\l+": "pg_default", r"\dn": "public", r"\dn+": "public",
     r"\du": "ANONYMOUS", r"\dp": "users", r"\db": "pg_default", r"\dT int8": "bigint", r"\df chr": "chr|text|integer|func", r"\da sum": "numeric",
     r"\dconfig time*": "TimeZone|UTC",
@@ -91,7 +91,7 @@ def _answers(broker: Broker) -> str:
 def _catalogs(broker: Broker) -> str:
     place = _place(broker)
     _same(_psql(place, r"\dt"), f"public|{VIEWS}|table|weir\npublic|users|table|weir\n")
-    columns = "key|text|||\ncity|text|||\nage|bigint|||\nscore|double precision|||\nactive|boolean|||\nvalue|text|||\n"
+    columns = "key|text|||\ncity|text|||\nage|bigint|||\nscore|numeric|||\nactive|boolean|||\nvalue|text|||\n"
     _same(_psql(place, r"\d users"), columns)
     for command, shown in LISTINGS.items():
         if shown not in _psql(place, command):
@@ -138,7 +138,8 @@ def _declared(broker: Broker, partitions: int = 2) -> str:
     _same(_psql(place, latest), "7/0\n7/1\n")
     _weir(broker, "kv", "put", "orders", "odd", '{"at": "soon", "added": 1}')
     _same(_psql(place, "select sum(added) from orders"), "1\n")
-    _same("key 'odd'" in json.loads(_weir(broker, "sql", "--output=json", latest))["warnings"][0], True)
+    _psql(place, latest, refusal="key 'odd'")
+    _same("key 'odd'" in json.loads(_weir(broker, "sql", "--output=json", "select at from orders"))["warnings"][0], True)
     _weir(broker, "kv", "put", "orders", "odd", '{"at": "infinity"}')
     _same(_psql(place, latest), "odd\n7/0\n")
     described = " ".join(_call(["psql", "-X", place, "-c", r"\d orders"]).split())

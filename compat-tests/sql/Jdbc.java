@@ -40,7 +40,7 @@ public class Jdbc {
         check(List.of("shop.page-views TABLE", "users TABLE"),
             () -> rows(about.getTables(database, null, "%", new String[] {"TABLE", "VIEW"}), "TABLE_NAME", "TABLE_TYPE"));
         check(List.of("SYSTEM TABLE"), () -> rows(about.getTables(null, null, "pg_class", null), "TABLE_TYPE"));
-        check(List.of("key text 1", "city text 2", "age int8 3", "score float8 4", "active bool 5", "value text 6"),
+        check(List.of("key text 1", "city text 2", "age int8 3", "score numeric 4", "active bool 5", "value text 6"),
             () -> rows(about.getColumns(null, "public", "users", "%"), "COLUMN_NAME", "TYPE_NAME", "ORDINAL_POSITION"));
         check(List.of("93 35 6 YES"),
             () -> rows(about.getColumns(null, null, "shop%", "timestamp"), "DATA_TYPE", "COLUMN_SIZE", "DECIMAL_DIGITS", "IS_NULLABLE"));
@@ -75,7 +75,7 @@ public class Jdbc {
                 union select schemaname, matviewname from pg_matviews) t
                 where t.schemaname !~ '^pg_' and t.schemaname <> 'information_schema' and has_schema_privilege(current_user, t.schemaname, 'usage'))
             select g.* from granted g order by 1""");
-        query(connection, "key text 0; city text 1; age int8 2; score float8 3; active bool 4; value text 5", """
+        query(connection, "key text 0; city text 1; age int8 2; score numeric 3; active bool 4; value text 5", """
             select c.column_name as name, format('%s', c.udt_name), c.ordinal_position - 1 as position, k.column_name is not null,
                 col_description(cast(cast(format('%I.%I', cast(c.table_schema as text), cast(c.table_name as text)) as regclass) as oid), c.ordinal_position),
                 (column_default is null or lower(column_default) = 'null') and is_nullable = 'NO' and not is_identity <> 'NO', is_generated = 'ALWAYS'

@@ -49,7 +49,7 @@ def types(connection: Connection) -> None:
     expect(connection, "select now() - max(timestamp) > %s, current_schema from \"shop.page-views\"", [(True, "public")], [timedelta(days=1)])
     connection.pgconn.prepare(b"open", b"select score from users where age = $1 and city = $2")
     described = connection.pgconn.describe_prepared(b"open")
-    assert [described.param_type(0), described.param_type(1), described.ftype(0)] == [20, 25, 701], described.error_message
+    assert [described.param_type(0), described.param_type(1), described.ftype(0)] == [20, 25, 1700], described.error_message
     assert connection.pgconn.prepare(b"open", b"select 1").error_field(pq.DiagnosticField.SQLSTATE) == b"42P05"
     refused(connection, "select %b", errors.FeatureNotSupported, [IPv4Address("127.0.0.1")])
     expect(connection, "select %t", [("127.0.0.1",)], [IPv4Address("127.0.0.1")])
@@ -101,7 +101,7 @@ def grafana(connection: Connection) -> None:
     expect(connection, f"""SELECT quote_ident(column_name) AS "column", data_type AS "type" FROM information_schema.columns
         WHERE CASE WHEN array_length(parse_ident('users'),1) = 2 THEN quote_ident(table_schema) = (parse_ident('users'))[1]
         AND quote_ident(table_name) = (parse_ident('users'))[2] ELSE quote_ident(table_name) = 'users' AND {IN_PATH} END""",
-           [("key", "text"), ("city", "text"), ("age", "bigint"), ("score", "double precision"), ("active", "boolean"), ("value", "text")])
+           [("key", "text"), ("city", "text"), ("age", "bigint"), ("score", "numeric"), ("active", "boolean"), ("value", "text")])
     expect(connection, """SELECT floor(extract(epoch from "timestamp")/300)*300 AS "time", count(*) AS "value" FROM "shop.page-views"
         WHERE "timestamp" BETWEEN '2023-11-14T22:14:00Z' AND '2023-11-14T22:19:59.5Z' GROUP BY 1 ORDER BY 1""",
            [(1_699_999_800, 6), (1_700_000_100, 30)])

@@ -14,7 +14,7 @@ import sqlalchemy as sa
 from sqlalchemy import orm
 
 VIEWS = "shop.page-views"
-COLUMNS = {"key": "TEXT", "city": "TEXT", "age": "BIGINT", "score": "DOUBLE PRECISION", "active": "BOOLEAN", "value": "TEXT"}
+COLUMNS = {"key": "TEXT", "city": "TEXT", "age": "BIGINT", "score": "NUMERIC", "active": "BOOLEAN", "value": "TEXT"}
 START = datetime(2023, 11, 14, 22, 13, 20, tzinfo=timezone.utc)
 
 Checks = list[tuple[Callable[[], Any], Any]]

@@ -8,14 +8,14 @@ import subprocess
 import psycopg
 
 Row = dict[str, object]
-TYPES = {"id": "bigint", "qty": "bigint", "price": "double precision", "name": "text", "ok": "boolean", "ts": "text", "doc": "text"}
+TYPES = {"id": "bigint", "qty": "bigint", "price": "numeric", "name": "text", "ok": "boolean", "ts": "text", "doc": "text"}
 NAMES = ["", "a", "A", "ab", "a b", " pad ", "Ørsted", "straße", "10", "-3", "x%y", "it's", "日本"]
 TIMES = ["2024-01-31 00:00:00", "2024-02-29 23:59:59.5", "2024-03-31 01:30:00", "2023-10-29 02:30:00", "1999-12-31 12:00:00.123456"]
 DOCUMENTS = [{"qty": 12}, {"qty": 3, "tags": ["a", "b"]}, {"a": {"b": [1, 2.50, None]}, "qty": "7"}, {"zz": True, "a": None}, {}, [1, "a"]]
 
 
 def tables() -> dict[str, list[Row]]:
-    """Each has duplicates and NULLs in every column but `key`. Floats are multiples of 1/4, so that their sums are exact."""
+    """Each has duplicates and NULLs in every column but `key`. Prices are multiples of 1/4, so that their sums are exact as floats too."""
     rng = random.Random(0)
 
     def row() -> Row:
@@ -43,7 +43,7 @@ def load_postgres(connection: psycopg.Connection) -> None:
         columns = ", ".join(f"{name} {of}" for name, of in TYPES.items())
         connection.execute(f"create temporary table {table} (key text, {columns}, value text)".encode())
         for at, row in enumerate(rows):
-            values = [json.dumps(row[name]) if name == "doc" and name in row else row.get(name) for name in TYPES]
+            values = [json.dumps(row[name]) if name in ("doc", "price") and name in row else row.get(name) for name in TYPES]
             insert = f"insert into {table} values ({', '.join(['%s'] * (len(TYPES) + 2))})"
             connection.execute(insert.encode(), [f"k{at:02}", *values, json.dumps(row)])
         connection.execute(f"analyze {table}".encode())

@@ -20,7 +20,7 @@ LITERALS = _split({
 })
 
 COLUMNS = _split({
-    "int": "{t}.id; {t}.qty; {t}.qty::int", "numeric": "{t}.price::numeric; {t}.qty::numeric(8, 2)", "float": "{t}.price",
+    "int": "{t}.id; {t}.qty; {t}.qty::int", "numeric": "{t}.price; {t}.qty::numeric(8, 2)", "float": "{t}.price::float8",
     "text": "{t}.name; {t}.key", "bool": "{t}.ok", "date": "{t}.ts::date", "timestamp": "{t}.ts::timestamp",
     "timestamptz": "{t}.ts::timestamptz", "interval": "({t}.qty * interval '5 hours')", "jsonb": "{t}.doc::jsonb; {t}.value::jsonb",
     "array": "array[{t}.id, {t}.qty]",
@@ -70,7 +70,7 @@ FAMILIES = {"number": ["int", "numeric", "float"], "time": ["date", "timestamp",
 
 # Their results do not depend on the order of rows.
 AGGREGATES = _split({"all": """count(*); count({any}); count(distinct {any}); sum({int}); sum(distinct {t}.qty); sum({t}.price); avg({int});
-    avg({t}.price); sum({t}.price::numeric * 1.5); avg({t}.qty::numeric(8, 2)); min({int}); max({text}::text); min({t}.price); max({time});
+    avg({t}.price::float8); sum({t}.price::numeric * 1.5); avg({t}.qty::numeric(8, 2)); min({int}); max({text}::text); min({t}.price); max({time});
     bool_and({bool}); bool_or({bool}); stddev({t}.qty); var_pop({t}.id); sum({interval})"""})["all"]
 ORDERED_AGGREGATES = _split({"all": """string_agg({t}.name, ',' order by {t}.name desc); array_agg({t}.qty order by {t}.qty nulls first);
     array_agg(distinct {t}.id); jsonb_agg({t}.price order by {t}.price); string_agg(distinct {t}.name, '|'); json_agg({t} order by {t}.key);

@@ -24,7 +24,8 @@ impl SchemaDecoder {
         }
     }
 
-    /// Replaces schema-framed values with JSON. Values that fail to decode are left unchanged.
+    /// Replaces schema-framed values with JSON. Values that fail to decode are left unchanged: a query
+    /// fails if it needs their fields.
     pub(super) async fn decode(&mut self, records: &mut [Record]) -> Result<()> {
         for value in records.iter_mut().filter_map(|record| record.value.as_mut()) {
             if schemas::framed(value).is_none() {

@@ -11,8 +11,7 @@ use super::call::positional_argument;
 use super::dialect::PERCENTILE_FUNCTIONS;
 use super::{Binder, invalid, names, unsupported};
 use crate::Result;
-use crate::execute::{FIRST, LAST, MAX, MIN};
-use crate::read::Use;
+use crate::execute::{EARLIEST, FIRST, LAST, LATEST, MAX, MIN};
 use crate::tree::{AggregateCall, AggregateImpl, Kind, Scalar, SortDirection, compares_natively};
 
 const BUILTIN_AGGREGATES: &str = "count min max first_value last_value any_value median approx_median approx_distinct";
@@ -71,9 +70,6 @@ impl Binder<'_> {
             });
         }
         arguments.extend((name == "count" && list.args.is_empty()).then(|| Scalar::boolean(true)));
-        if let ("min" | "max", [value]) = (name, &arguments[..]) {
-            self.note_use(value, Use::ComparedAsText);
-        }
         let is_ordered_set = !function.within_group.is_empty();
         let uses_datafusion = PERCENTILE_FUNCTIONS.contains(&name) && (name.starts_with("approx") || !is_ordered_set);
         if is_ordered_set && !uses_datafusion {
@@ -135,7 +131,7 @@ impl Binder<'_> {
             is_distinct &= !matches!(function.name(), "min" | "max");
             (keys, directions) = (Vec::new(), Vec::new());
         }
-        operands.extend(keys.into_iter().chain([filter]));
+        operands.extend(self.ordered_keys(keys)?.into_iter().chain([filter]));
         Ok((
             of,
             AggregateCall {
@@ -195,6 +191,8 @@ impl Binder<'_> {
             ),
             "first_value" | "any_value" => (value.of, AggregateImpl::Rowwise(&FIRST), value),
             "last_value" => (value.of, AggregateImpl::Rowwise(&LAST), value),
+            "min" if self.has_instants([&value], false)? => (value.of, AggregateImpl::Rowwise(&EARLIEST), value),
+            "max" if self.has_instants([&value], false)? => (value.of, AggregateImpl::Rowwise(&LATEST), value),
             "min" | "max"
                 if self.is_datafusion()
                     || (values::is_ordered(value.of) && !matches!(value.of, Type::Jsonb | Type::Record)) =>

@@ -102,13 +102,16 @@ impl Binder<'_> {
                         return Err(unsupported("a set-returning function in COALESCE"));
                     }
                     "coalesce" => Kind::Coalesce,
-                    _ => self.require_sortable(of).map(|()| {
-                        Kind::Extreme(if name == "least" {
-                            Ordering::Less
-                        } else {
-                            Ordering::Greater
-                        })
-                    })?,
+                    _ => self
+                        .require_sortable(of)
+                        .and(self.reject_instants(&operands, name))
+                        .map(|()| {
+                            Kind::Extreme(if name == "least" {
+                                Ordering::Less
+                            } else {
+                                Ordering::Greater
+                            })
+                        })?,
                 };
                 Ok(self.build_and_fold(of, kind, operands))
             }

@@ -7,7 +7,7 @@ use super::call::plain_arguments;
 use super::coerce::text_if_unknown;
 use super::expression::array_of;
 use super::{Binder, invalid, names};
-use crate::read::Use;
+use crate::read::TextOrder;
 use crate::tree::{Cache, Comparison, Kind, Mode, Scalar, Subquery};
 use crate::{Fault, Result};
 
@@ -32,6 +32,13 @@ fn comparison_type(left: Type, right: Type) -> Option<Type> {
         of
     })
     .filter(|of| values::is_ordered(*of))
+}
+
+fn is_equality(symbol: &str) -> bool {
+    matches!(
+        Comparison::from_symbol(symbol),
+        Some(Comparison::Equal | Comparison::NotEqual)
+    )
 }
 
 impl Binder<'_> {
@@ -72,26 +79,21 @@ impl Binder<'_> {
     /// Converts both sides of a comparison to one type.
     pub(super) fn coerce_pair(&mut self, symbol: &str, left: Scalar, right: Scalar) -> Result<[Scalar; 2]> {
         let of = self.comparison_type(symbol, &left, &right)?;
-        Ok([self.convert(left, of)?, self.convert(right, of)?])
+        let pair = [self.convert(left, of)?, self.convert(right, of)?];
+        self.comparable_pair(pair, is_equality(symbol))
     }
 
-    fn comparison_type(&mut self, symbol: &str, left: &Scalar, right: &Scalar) -> Result<Type> {
+    fn comparison_type(&self, symbol: &str, left: &Scalar, right: &Scalar) -> Result<Type> {
         let missing = || {
             invalid(
                 "42883",
                 format!("operator does not exist: {} {symbol} {}", left.of, right.of),
             )
         };
-        let of = self
-            .inferred_comparison_type(left, right)
+        self.inferred_comparison_type(left, right)
             .or(comparison_type(left.of, right.of))
             .or(self.string_comparison_type(left.of, right.of))
-            .ok_or_else(missing)?;
-        if of == Type::Text {
-            self.note_use(left, Use::ComparedAsText);
-            self.note_use(right, Use::ComparedAsText);
-        }
-        Ok(of)
+            .ok_or_else(missing)
     }
 
     pub(super) fn bind_row_operator(&mut self, symbol: &str, left: Vec<Scalar>, right: Vec<Scalar>) -> Result<Scalar> {
@@ -203,7 +205,10 @@ impl Binder<'_> {
             // If the list has several constants, put them in one array. Its element type is the common type of the
             // constants and the tested value.
             let types: Vec<_> = value.iter().chain(fixed.iter().flatten()).map(|it| it.of).collect();
-            let is_listed = value.len() == 1 && value[0].kind != Kind::JsonText && fixed.len() > 1;
+            let is_listed = value.len() == 1
+                && value[0].kind != Kind::JsonText
+                && fixed.len() > 1
+                && *this.text_order(&value[0]) != TextOrder::Instants;
             let element = values::common_type(&types).filter(|of| is_listed && *of != Type::Record);
             let mut tests = Vec::new();
             match element
@@ -269,6 +274,11 @@ impl Binder<'_> {
             text_if_unknown(value.of)
         };
         let value = self.convert(value, of)?;
+        if is_equality(symbol) {
+            self.has_instants([&value], true)?;
+        } else if is_comparison {
+            self.reject_instants([&value], "ANY or ALL")?;
+        }
         if let (Some(Comparison::Equal), false) | (Some(Comparison::NotEqual), true) =
             (Comparison::from_symbol(symbol), is_all)
         {

@@ -1,6 +1,6 @@
 //! Extensions to PostgreSQL's SQL. Only `strftime` patterns change the result of a query that PostgreSQL accepts.
 //!
-//! A topic's column types are inferred: JSON and timestamps are `text`, and numbers are `bigint` or `double precision`.
+//! A topic's column types are inferred: JSON and timestamps are `text`, and numbers are `bigint` or `numeric`.
 //! If no overload fits, such operands are converted. The other extensions keep queries working that were written for
 //! earlier releases of Weir.
 
@@ -12,6 +12,7 @@ use super::topic::Origin;
 use super::{Binder, invalid};
 use crate::Result;
 use crate::execute::DataFusionCall;
+use crate::read::TextOrder;
 use crate::tree::{Kind, Scalar};
 
 /// The scalar functions that DataFusion evaluates. PostgreSQL lacks all but the first four, whose last digit depends on
@@ -88,7 +89,10 @@ impl Binder<'_> {
             ),
             (true, &[(Int8, Int4)]),
             (true, &[(Float8, Numeric), (Int8, Int4)]),
-            (takes_text, &[(Int8, Text), (Int4, Text), (Float8, Text)]),
+            (
+                takes_text,
+                &[(Int8, Text), (Int4, Text), (Float8, Text), (Numeric, Text)],
+            ),
             (!self.parameters.is_empty(), &[(Varchar, Unknown)]),
         ];
         let mut attempts = Vec::new();
@@ -124,7 +128,10 @@ impl Binder<'_> {
             (Text, Json | Jsonb) if self.origin(&scalar).is_some_and(Origin::hides_builtin_json) => {
                 Err(invalid("42883", "the declared column is text, not JSON"))
             }
-            (Text, Json | Jsonb) => Ok(self.build_and_fold(to, Kind::TryCast(Vec::new()), [scalar])),
+            (Text, Json | Jsonb) => {
+                self.note_json_operand(&scalar);
+                Ok(self.build_and_fold(to, Kind::TryCast(Vec::new()), [scalar]))
+            }
             // A cast to `timestamp` would ignore an offset in the text.
             (Text, Type::Timestamp) => self.convert(scalar, TimestampTz).and_then(|it| self.convert(it, to)),
             _ => self.convert(scalar, to),
@@ -137,6 +144,10 @@ impl Binder<'_> {
         match (scalar.of, to) {
             (Int8, Type::Bool) | (Type::Bool, Int8) if self.may_have_inferred_type(&scalar) => {
                 self.convert(scalar, Int4)
+            }
+            // The cast stays in the tree, because it asks for the order of text.
+            (Text, Text) if *self.text_order(&scalar) > TextOrder::Strings => {
+                Ok(Scalar::new(Text, Kind::Cast(Vec::new()), [scalar]))
             }
             _ if to.category() == 'S' => Ok(self.format_struct(scalar)),
             (TimestampTz, Int8) if !self.is_datafusion() && matches!(scalar.kind, Kind::Column(_)) => {

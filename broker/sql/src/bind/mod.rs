@@ -20,6 +20,7 @@ mod query;
 mod scope;
 mod select;
 mod semi_join;
+mod text_order;
 mod topic;
 mod window;
 
@@ -33,7 +34,7 @@ use datafusion::sql::sqlparser::ast;
 use values::Type;
 
 use crate::execute::Runtime;
-use crate::read::{TopicTable, Use};
+use crate::read::{HiddenField, TextOrder, TopicTable};
 use crate::statement::Parameter;
 use crate::tree::{Column, ColumnId, Kind, Relation, Scalar};
 use crate::{Error, Fault, Result};
@@ -118,6 +119,9 @@ struct Binder<'a> {
     origins: HashMap<ColumnId, Origin<'a>>,
     /// The references to them so far, in order.
     references: Vec<Origin<'a>>,
+    text_orders: HashMap<ColumnId, &'a TextOrder>,
+    /// The references so far to a name that both a field and a built-in column have.
+    ambiguous: Vec<&'a HiddenField>,
     warnings: BTreeSet<&'a str>,
     trace: &'a mut Trace,
     next_id: ColumnId,
@@ -150,6 +154,8 @@ pub(crate) fn bind(
         next_id: 0,
         origins: HashMap::new(),
         references: Vec::new(),
+        text_orders: HashMap::new(),
+        ambiguous: Vec::new(),
         warnings: BTreeSet::new(),
         trace,
         copied_nodes: 0,
@@ -158,6 +164,9 @@ pub(crate) fn bind(
     let result = binder.bind_subquery(query);
     if let Some(name) = binder.missing {
         return Ok(BindOutcome::NeedsTable(name));
+    }
+    if let Some(field) = binder.ambiguous.first() {
+        return Err(invalid("42702", &field.message));
     }
     let (mut relation, names) = result?;
     if binder.has_structs {
@@ -172,10 +181,7 @@ pub(crate) fn bind(
         relation.outer_columns().is_empty(),
         "the query uses a column that it does not produce"
     );
-    relation
-        .columns
-        .iter()
-        .for_each(|it| binder.note_use(&it.to_scalar(), Use::Selected));
+    relation.columns.iter().for_each(|it| binder.note_use(&it.to_scalar()));
     let type_names = relation
         .columns
         .iter()
@@ -208,6 +214,7 @@ impl Binder<'_> {
         if let Some(origin) = self.origin(&scalar) {
             self.origins.insert(column.id, origin);
         }
+        self.text_orders.insert(column.id, self.text_order(&scalar));
         if let Some(fields) = self.fields_of(&scalar) {
             self.record_fields.insert(column.id, fields);
         }

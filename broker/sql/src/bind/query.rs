@@ -136,7 +136,7 @@ impl Binder<'_> {
                 keys.iter()
                     .try_for_each(|key| super::expression::require_per_row_expr(key, "this ORDER BY"))?;
                 QueryOutput {
-                    relation: relation.apply_op(Op::Sort(directions), keys, &[]),
+                    relation: relation.apply_op(Op::Sort(directions), self.ordered_keys(keys)?, &[]),
                     columns,
                 }
             }
@@ -253,7 +253,9 @@ impl Binder<'_> {
             self.new_columns(&types),
         );
         for (at, column) in columns.iter().enumerate() {
-            let fields = self.common_fields(&[left.columns[at].to_scalar(), right.columns[at].to_scalar()]);
+            let sides = [left.columns[at].to_scalar(), right.columns[at].to_scalar()];
+            self.text_orders.insert(column.id, self.common_text_order(&sides));
+            let fields = self.common_fields(&sides);
             self.record_fields.extend(fields.map(|fields| (column.id, fields)));
         }
         if op == SetOperator::Union {

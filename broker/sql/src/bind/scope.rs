@@ -7,7 +7,6 @@ use values::Type;
 
 use super::names::{normalize_ident, table_name};
 use super::{Binder, invalid};
-use crate::read::Use;
 use crate::tree::{Kind, Mode, Scalar};
 use crate::{Fault, Result};
 
@@ -166,12 +165,7 @@ impl Binder<'_> {
             let depth = if path.len() == 1 { 1 } else { self.scopes.len() };
             let is_exact = |scope: &Scope| matches!(scope.column(path, true), Ok(Some(_)));
             self.trace.has_uncertain_name |= !self.scopes.iter().rev().take(depth).any(is_exact);
-            if let Some(origin) = self.origin(&column.value) {
-                self.references.push(origin);
-                // `_value` can only mean the built-in column, and `value_` the field.
-                let is_explicit = column.name.starts_with('_') || column.name.ends_with('_');
-                self.note_use(&column.value, if is_explicit { Use::Selected } else { Use::Named });
-            }
+            self.note_name(&column);
             return Ok(column.value);
         }
         if self.resolve_table(path).is_ok() {

@@ -14,7 +14,6 @@ use super::query::QueryOutput;
 use super::scope::{NamedColumn, Scope, find_column_in};
 use super::window::OverClause;
 use super::{Binder, MAX_COLUMNS, invalid, reject_clauses, unsupported};
-use crate::read::Use;
 use crate::tree::{Comparison, Kind, Op, Relation, Scalar, SortDirection};
 use crate::{Fault, Result};
 
@@ -217,6 +216,7 @@ impl Binder<'_> {
         if is_distinct {
             relation = distinct(relation);
         }
+        computed.sort_keys = self.ordered_keys(computed.sort_keys)?;
         if !computed.distinct_on.is_empty() {
             let keys = [&computed.distinct_on[..], &computed.sort_keys].concat();
             let mut number = OverClause {
@@ -343,7 +343,6 @@ impl Binder<'_> {
     ) -> Result<(Vec<Scalar>, Vec<SortDirection>)> {
         let bound = |key: &OrderByExpr| {
             let scalar = self.bind_output_ref_or_expr(&key.expr, outputs, "ORDER BY")?;
-            self.note_use(&scalar, Use::ComparedAsText);
             Ok((self.sortable_key(scalar)?, sort_direction(key)?))
         };
         keys.iter().map(bound).collect()

@@ -7,7 +7,7 @@ use datafusion::sql::sqlparser::ast::TableAlias;
 use super::from::{FromItem, aliased_scope};
 use super::scope::NamedColumn;
 use super::{Binder, TableName};
-use crate::read::{self, FieldType, RecordPart, TopicTable, Use};
+use crate::read::{self, FieldType, HiddenField, RecordPart, TopicTable};
 use crate::tree::{Column, ColumnId, Kind, Op, Relation, Scalar};
 use crate::{Result, catalog};
 
@@ -57,6 +57,7 @@ impl<'a> Binder<'a> {
                     first_id,
                 },
             );
+            self.text_orders.insert(scanned.id, &column.order);
             let named = |name: &String| NamedColumn {
                 name: name.clone(),
                 value: scanned.to_scalar(),
@@ -80,17 +81,37 @@ impl<'a> Binder<'a> {
         }
     }
 
-    /// If `scalar` is a column of a topic, reports its warning for this use.
-    pub(super) fn note_use(&mut self, scalar: &Scalar, usage: Use) {
-        let Some(origin) = self.origin(scalar) else { return };
+    /// If `scalar` is a column of a topic, reports its warning.
+    pub(super) fn note_use(&mut self, scalar: &Scalar) {
+        let column = self.origin(scalar).map(|it| &it.table.columns[it.index]);
+        self.warnings.extend(column.and_then(|it| it.warning.as_deref()));
+    }
+
+    /// Records that the query has named a column, and whether a field has that name too.
+    pub(super) fn note_name(&mut self, named: &NamedColumn) {
+        let Some(origin) = self.origin(&named.value) else {
+            return;
+        };
         let column = &origin.table.columns[origin.index];
-        // Only a sample shows whether a built-in column hides a field. Lookups by `key` do not pay for that warning.
+        self.references.push(origin);
+        self.note_use(&named.value);
+        // Only a sample shows whether a field has the name of a built-in column. Lookups by `key` do not pay for one.
         self.trace.needs_all_fields |=
-            usage == Use::Named && !matches!(column.part, RecordPart::Field(..) | RecordPart::Key);
-        match &column.warning {
-            Some((on, text)) if *on == usage || *on == Use::Selected => _ = self.warnings.insert(text),
-            _ => {}
+            !named.name.starts_with('_') && !matches!(column.part, RecordPart::Field(..) | RecordPart::Key);
+        if named.value.kind == Kind::Column(origin.first_id + origin.index)
+            && column.alias.as_ref() == Some(&named.name)
+        {
+            self.ambiguous.extend(&column.hidden_field);
         }
+    }
+
+    /// A JSON operator can only mean the built-in column, unless the field of that name is JSON too.
+    pub(super) fn note_json_operand(&mut self, scalar: &Scalar) {
+        let field = self
+            .origin(scalar)
+            .and_then(|it| it.table.columns[it.index].hidden_field.as_ref());
+        let is_operand = |last: &mut &HiddenField| field.is_some_and(|it| std::ptr::eq(it, *last) && !it.may_be_json);
+        self.ambiguous.pop_if(is_operand);
     }
 
     /// Blames the columns that were referenced after the first `start` references, unless an inner expression has failed already.

@@ -188,7 +188,7 @@ impl Binder<'_> {
             Some(frame) => self.bind_frame(frame, &mut sort_keys)?,
             None => WindowFrame::new((!order.is_empty()).then_some(false)),
         };
-        keys.extend(sort_keys);
+        keys.extend(self.ordered_keys(sort_keys)?);
         Ok(OverClause {
             keys,
             order,

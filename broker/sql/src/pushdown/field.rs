@@ -6,14 +6,14 @@
 use datafusion::logical_expr::Operator;
 use model::columns::Scalar;
 use model::json::EXACT;
-use model::{Condition, Cursor, FieldPath, Find, Found, Number, Order, Test, Value as Operand};
+use model::{Condition, Cursor, FieldPath, Find, Found, Number, Order, Test, Value as Operand, instant};
 use values::{Type, Value};
 
 use super::predicate::Comparison;
 use crate::read::{Column, DEFAULT_SESSION, FieldType, Kind, RecordPart, TopicTable, read_value};
 
-/// Values shorter than this are compared in full when the table engine sorts.
-const SORT_PREFIX_BYTES: usize = 240;
+/// Less than any `numeric`.
+const LEAST_NUMBER: &str = "-1e1000000";
 /// A `char(n)` is looked up with each possible padding, up to this length.
 const MAX_PADDED_LENGTH: u32 = 64;
 
@@ -70,20 +70,29 @@ impl IndexField {
 
     /// With `allows_list`, an equality may become a list of spellings, which ends the usable prefix of an index.
     pub(super) fn translate(&self, comparison: &Comparison, allows_list: bool) -> Option<Translation> {
-        let is_exact = self.is_exact();
+        let mut is_exact = self.is_exact();
         let test = match comparison {
             Comparison::IsNull => Test::IsNull,
             Comparison::OneOf(values) => return self.equal_to_any(values, true),
             Comparison::Compare(Operator::Eq, value) => {
                 return self.equal_to_any(std::slice::from_ref(value), allows_list);
             }
-            Comparison::Compare(operator, value) => match (operator, self.bounds(value)?) {
-                (Operator::Lt, (_, high)) if is_exact => Test::Lt(high),
-                (Operator::Gt, (low, _)) if is_exact => Test::Gt(low),
-                (Operator::Lt | Operator::LtEq, (_, high)) => Test::Lte(high),
-                (Operator::Gt | Operator::GtEq, (low, _)) => Test::Gte(low),
-                _ => return None,
-            },
+            Comparison::Instant(..) if !is_string(self.scalar) => return None,
+            Comparison::Instant(Operator::Eq, value) => return Some(between(value.text(), value.text(), true)),
+            Comparison::Compare(operator, value) | Comparison::Instant(operator, value) => {
+                let (low, high) = match comparison {
+                    Comparison::Instant(..) => (value.text().into(), value.text().into()),
+                    _ => self.bounds(value)?,
+                };
+                is_exact &= low == high;
+                match operator {
+                    Operator::Lt if is_exact => Test::Lt(high),
+                    Operator::Gt if is_exact => Test::Gt(low),
+                    Operator::Lt | Operator::LtEq => Test::Lte(high),
+                    Operator::Gt | Operator::GtEq => Test::Gte(low),
+                    _ => return None,
+                }
+            }
             Comparison::StartsWith(prefix) if is_string(self.scalar) => Test::StartsWith(prefix.clone()),
             Comparison::StartsWith(_) => return None,
         };
@@ -115,8 +124,9 @@ impl IndexField {
                     operands.extend(blanks.map(|count| Operand::from(text.to_owned() + &" ".repeat(count))));
                     text
                 }
+                (Value::Text(_), Scalar::Char(_)) => return None,
                 (Value::Text(text), scalar) if is_string(scalar) => {
-                    operands.push(self.bounds(value)?.0);
+                    operands.push(text.as_str().into());
                     text
                 }
                 _ => {
@@ -171,12 +181,12 @@ impl IndexField {
     }
 
     /// Whether the engine and SQL tell the same values apart.
-    pub(super) fn is_exact(&self) -> bool {
+    fn is_exact(&self) -> bool {
         match self.scalar {
             Scalar::Real | Scalar::Time(Some(7..)) | Scalar::Timestamp(Some(7..)) | Scalar::TimestampTz(Some(7..)) => {
                 false
             }
-            Scalar::Numeric(_) => self.is_typed,
+            Scalar::Double => self.is_typed,
             _ => true,
         }
     }
@@ -204,18 +214,38 @@ impl IndexField {
             (Value::Float(number), Scalar::Real) => {
                 return float((*number as f32).next_down().into()).zip(float((*number as f32).next_up().into()));
             }
+            (Value::Float(number), _) if !self.is_typed => {
+                return float(number.next_down()).zip(float(number.next_up()));
+            }
             (Value::Float(number), _) => float(*number)?,
-            (Value::Numeric(number), _) if !self.is_typed => float(number.to_string().parse().ok()?)?,
+            (Value::Numeric(number), _) if !self.is_typed => Operand::Number(Number::parse(&number.to_string())?),
+            // The engine sorts the times among strings as instants.
+            (Value::Text(text), scalar)
+                if is_string(scalar) && (self.of != FieldType::Inferred(Kind::Text) || instant::is_instant(text)) =>
+            {
+                let (low, high) = instant::widen(text);
+                return Some((low.into(), high.into()));
+            }
             (Value::Text(text), _) => Operand::from(text.as_str()),
             _ => text(value)?,
         };
         Some((operand.clone(), operand))
     }
 
-    /// Tests for the values that SQL sorts as equal to a stored one, or `None` if the engine may have misplaced it.
-    pub(super) fn ties_with(&self, json: &str) -> Option<Vec<Test>> {
-        let value = read_value(self.of.column_type(), json).filter(|_| json.len() < SORT_PREFIX_BYTES)?;
-        Some(self.equal_to_any(&[value], false)?.tests)
+    /// Tests for the values that SQL may sort before a stored one, although the engine does not. If those are only its ties, the result
+    /// is exact.
+    pub(super) fn ties_with(&self, json: &str, sorts_instants: bool) -> Option<Translation> {
+        let value = read_value(self.of.column_type(), json)?;
+        match &value {
+            Value::Text(text) if sorts_instants => Some(between(text, text, true)),
+            // The engine has moved each of the two values by up to a day, and may move a third.
+            Value::Text(text) if self.bounds(&value).is_some_and(|(low, high)| low != high) => {
+                let wider = |(low, high): (String, String), _| (instant::widen(&low).0, instant::widen(&high).1);
+                let (low, high) = (0..2).fold(instant::widen(text), wider);
+                Some(between(&low, &high, false))
+            }
+            _ => self.equal_to_any(&[value], false),
+        }
     }
 
     /// A lower bound for all values but NULL, or `None` if the engine cannot sort the field as SQL does.
@@ -226,7 +256,7 @@ impl IndexField {
             Scalar::Uuid => "0".repeat(32).into(),
             Scalar::Time(_) => "00:00".into(),
             _ if self.is_typed => "-Infinity".into(),
-            scalar if scalar.is_number() => f64::MIN.into(),
+            scalar if scalar.is_number() => least_number(),
             _ => "".into(),
         })
     }
@@ -234,7 +264,7 @@ impl IndexField {
     /// Lookups that find a row only if its value has an unexpected form: one for each JSON type that sorts before the expected one in an
     /// index, and one for anything after it.
     pub(super) fn probes(&self, prefix: &Condition) -> Vec<Find> {
-        let (booleans, numbers) = (Test::OneOf(vec![false.into(), true.into()]), Test::Gte(f64::MIN.into()));
+        let (booleans, numbers) = (Test::OneOf(vec![false.into(), true.into()]), Test::Gte(least_number()));
         let (before, last) = match self.scalar {
             // The empty string is the first of the values that do not fit a type, which follow all that do.
             _ if self.is_typed => (Vec::new(), Found::Text("".into())),
@@ -265,6 +295,18 @@ impl IndexField {
             .into_iter()
             .fold(condition, |all, test| all & Condition::test(self.path.clone(), test))
     }
+}
+
+fn between(low: &str, high: &str, is_exact: bool) -> Translation {
+    Translation {
+        tests: vec![Test::Gte(low.into()), Test::Lte(high.into())],
+        is_exact,
+        needs_probes: true,
+    }
+}
+
+fn least_number() -> Operand {
+    Number::parse(LEAST_NUMBER).map_or(Operand::Null, Operand::Number)
 }
 
 fn is_string(scalar: Scalar) -> bool {

@@ -168,10 +168,10 @@ impl OrderedLimit {
         let TopN { rows, is_only_key, .. } = self.top;
         let mut rest = Vec::new();
         if found >= rows {
-            match last.and_then(|last| self.field.ties_with(last)) {
+            match last.and_then(|last| self.field.ties_with(last, self.top.sorts_instants)) {
                 None => return vec![Find::all(condition.clone())],
-                Some(_) if is_only_key && self.field.is_exact() => {}
-                Some(ties) => rest.push(self.lookup_by_sort_field(condition, ties)),
+                Some(ties) if is_only_key && ties.is_exact => {}
+                Some(ties) => rest.push(self.lookup_by_sort_field(condition, ties.tests)),
             }
         }
         if (self.top.nulls_first || found < rows) && !condition.fields().contains(&&self.field.path) {

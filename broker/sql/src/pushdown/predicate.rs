@@ -21,6 +21,8 @@ pub(super) struct Predicate<'c> {
 /// The test that a predicate applies to its column. No value is NULL.
 pub(super) enum Comparison {
     Compare(Operator, Value),
+    /// Compares the sort text of a string, as the table engine does.
+    Instant(Operator, Value),
     OneOf(Vec<Value>),
     StartsWith(String),
     IsNull,
@@ -102,6 +104,12 @@ fn program_comparison(program: &Program) -> Option<Comparison> {
         _ => None,
     };
     match (&program.scalar.kind, &program.scalar.operands[..]) {
+        (Kind::Compare(comparison), [left, right]) if left.as_sort_text().is_some() && !right.has_columns() => Some(
+            Comparison::Instant(operator(*comparison), operand(left.as_sort_text()?, right)?),
+        ),
+        (Kind::Compare(comparison), [left, right]) if right.as_sort_text().is_some() && !left.has_columns() => Some(
+            Comparison::Instant(operator(*comparison).swap()?, operand(right.as_sort_text()?, left)?),
+        ),
         (Kind::Compare(comparison), [left, right]) => Some(match operand(left, right) {
             Some(value) => Comparison::Compare(operator(*comparison), value),
             None => Comparison::Compare(operator(*comparison).swap()?, operand(right, left)?),

@@ -24,6 +24,8 @@ pub(crate) struct TopN {
     pub(super) nulls_first: bool,
     /// No further sort key breaks ties.
     pub(super) is_only_key: bool,
+    /// Times sort as instants, as in the table engine.
+    pub(super) sorts_instants: bool,
     pub(super) rows: usize,
 }
 
@@ -46,6 +48,7 @@ fn push_down_sort(sort: &Sort) -> Option<LogicalPlan> {
         descending: !first.asc,
         nulls_first: first.nulls_first,
         is_only_key: sort.expr.len() == 1,
+        sorts_instants: Program::called_by(&first.expr).is_some_and(|it| it.scalar.as_sort_text().is_some()),
         rows: sort.fetch.filter(|rows| (1..=MAX_ROWS).contains(rows))?,
     };
     let mut sort = sort.clone();
@@ -94,7 +97,8 @@ fn column_index(expression: &Expr, plan: &LogicalPlan) -> Option<usize> {
         Expr::ScalarFunction(call) => {
             let key = &Program::called_by(expression)?.scalar;
             let value = key.operands.first().filter(|it| matches!(it.kind, Kind::Column(_)))?;
-            let is_plain = key.kind == Kind::SortKey || *key == value.clone().into_sort_key();
+            let is_plain =
+                key.kind == Kind::SortKey || key.as_sort_text().is_some() || *key == value.clone().into_sort_key();
             column_index(call.args.first().filter(|_| is_plain)?, plan)
         }
         _ => None,

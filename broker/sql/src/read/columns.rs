@@ -4,7 +4,6 @@
 
 use std::collections::HashSet;
 
-use model::FieldPath;
 use model::columns::{self as declared, ColumnType, Scalar};
 use values::Type;
 
@@ -51,22 +50,50 @@ pub(crate) struct Column {
     pub(crate) is_not_null: bool,
     /// The column's position in the primary key.
     pub(crate) key_position: Option<usize>,
-    pub(crate) warning: Option<(Use, String)>,
+    /// Says why a declared column has another type.
+    pub(crate) warning: Option<String>,
+    /// Set if `alias` is the name of both this built-in column and a field.
+    pub(crate) hidden_field: Option<HiddenField>,
+    pub(crate) order: TextOrder,
 }
 
-/// A way in which a query uses a column.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Use {
-    /// By name or through `*`.
-    Selected,
-    Named,
-    ComparedAsText,
+/// An undeclared field that has the name of a built-in column.
+#[derive(Debug, Clone)]
+pub(crate) struct HiddenField {
+    /// The error for a query that uses the name.
+    pub(crate) message: String,
+    pub(crate) may_be_json: bool,
+}
+
+/// How the values of a `text` column compare. If two columns meet, the later variant applies.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum TextOrder {
+    Bytes,
+    /// Undeclared strings, none of which is a time. A time that they are compared with is still an instant.
+    Strings,
+    /// Undeclared strings, of which the times compare as instants.
+    Instants,
+    /// The text stands for values of several types, so only equality is defined. Holds the error.
+    Mixed(String),
+    /// The text stands for values of a declared type, in any spelling, so no comparison is defined. Holds the error.
+    Unfit(String),
 }
 
 impl Column {
     fn new(name: String, part: RecordPart, is_hidden: bool) -> Self {
+        let order = match part {
+            RecordPart::Field(_, FieldType::Inferred(Kind::Text)) => TextOrder::Strings,
+            RecordPart::Field(_, FieldType::Inferred(Kind::Time)) => TextOrder::Instants,
+            RecordPart::Field(_, FieldType::Inferred(Kind::Mixed)) => TextOrder::Mixed(format!(
+                "column \"{name}\" has values of several types, and so no order: cast it, as in \"{name}\"::numeric, or declare its \
+                 type with `weir kv columns`"
+            )),
+            _ => TextOrder::Bytes,
+        };
         Column {
             name,
+            order,
+            hidden_field: None,
             alias: None,
             part,
             is_hidden,
@@ -107,10 +134,11 @@ impl FieldType {
         match self {
             FieldType::Declared(of) => of,
             FieldType::Inferred(Kind::Bool) => Scalar::Boolean.into(),
-            FieldType::Inferred(Kind::Int | Kind::WideInt) => Scalar::BigInt.into(),
-            FieldType::Inferred(Kind::Float) => Scalar::Double.into(),
+            FieldType::Inferred(Kind::Int) => Scalar::BigInt.into(),
             FieldType::Inferred(Kind::Numeric) => Scalar::Numeric(None).into(),
-            FieldType::Inferred(Kind::Null | Kind::Text | Kind::Nested | Kind::Mixed) => Scalar::Text.into(),
+            FieldType::Inferred(Kind::Null | Kind::Text | Kind::Time | Kind::Nested | Kind::Mixed) => {
+                Scalar::Text.into()
+            }
         }
     }
 }
@@ -146,7 +174,7 @@ impl TopicSchema {
         // Nobody chose to declare the registry's fields, so they do not take names that queries already use.
         let owns_name = |it: &&Column| !self.is_from_registry && !untyped.contains(&it.name);
         let owned: HashSet<_> = fields.iter().filter(owns_name).map(|it| it.name.clone()).collect();
-        self.add_inferred_columns(topic, referenced, &mut fields);
+        self.add_inferred_columns(referenced, &mut fields);
 
         let mut taken: HashSet<_> = fields.iter().map(|it| it.name.clone()).collect();
         let mut columns = Vec::new();
@@ -161,15 +189,21 @@ impl TopicSchema {
             let field = fields.iter_mut().find(|field| field.name == name);
             match field.map(|field| (field, claim_name(&mut taken, name, |name| format!("{name}_")))) {
                 Some((field, suffixed)) if owned.contains(name) => {
-                    if builtin.part == RecordPart::Key && field.warning.is_none() {
-                        field.warning = self.hidden_key_warning(topic, &prefixed).map(|text| (Use::Named, text));
-                    }
                     (builtin.name, builtin.is_hidden, field.alias) = (prefixed, true, alias(suffixed));
                 }
                 Some((field, suffixed)) => {
-                    field.name = suffixed;
-                    builtin.warning = hidden_field_warning(topic, field).map(|text| (Use::Named, text));
-                    builtin.alias = alias(prefixed);
+                    builtin.hidden_field = Some(HiddenField {
+                        message: format!(
+                            "\"{name}\" is both a field and a built-in column of {}: write {suffixed} for the field or {prefixed} for \
+                             the built-in column, or declare the field with `weir kv columns`",
+                            topic.name
+                        ),
+                        may_be_json: matches!(
+                            field.part,
+                            RecordPart::Field(_, FieldType::Inferred(Kind::Nested | Kind::Mixed))
+                        ),
+                    });
+                    (field.name, builtin.name, builtin.alias) = (suffixed, prefixed, Some(name.to_owned()));
                 }
                 None => builtin.alias = alias(prefixed),
             }
@@ -178,13 +212,6 @@ impl TopicSchema {
         let before_value = columns.len() - 1;
         columns.splice(before_value..before_value, fields);
         columns
-    }
-
-    /// A declared column `key` changes the meaning of existing queries, unless it is the record key.
-    fn hidden_key_warning(&self, topic: &Topic, builtin: &str) -> Option<String> {
-        let (key, table) = (&self.declared.as_ref()?.key, &topic.name);
-        (topic.is_table && !self.is_strict() && !key.is_empty() && *key != ["key"])
-            .then(|| format!("\"key\" is a declared column of {table}; write {builtin} for the record key"))
     }
 
     fn declared_column(&self, topic: &Topic, column: &declared::Column, is_untyped: bool) -> Column {
@@ -209,15 +236,30 @@ impl TopicSchema {
         // In a plain topic, many records have the same key.
         let mut key = self.declared.iter().filter(|_| topic.is_table).flat_map(|it| &it.key);
         let key_position = key.position(|it| it == name);
+        // Times and UUIDs sort by their text, if all values are valid.
+        let sorts_as_text = matches!(
+            ty.scalar,
+            Scalar::Uuid | Scalar::Date | Scalar::Timestamp(_) | Scalar::TimestampTz(_)
+        ) && !self.invalid_values().any(|it| it.path == path);
+        let mut column = Column::new(name.clone(), RecordPart::Field(path, of), false);
+        if let Some(warning) = &warning
+            && column.order != TextOrder::Bytes
+            && sql_type(ty).category() != 'S'
+            && !sorts_as_text
+        {
+            column.order = TextOrder::Unfit(format!(
+                "{warning}, and so cannot be compared: cast it, or correct the row, the query or the declaration"
+            ));
+        }
         Column {
             is_not_null: *is_required || key_position.is_some(),
             key_position,
-            warning: warning.map(|text| (Use::Selected, text)),
-            ..Column::new(name.clone(), RecordPart::Field(path, of), false)
+            warning,
+            ..column
         }
     }
 
-    fn add_inferred_columns(&self, topic: &Topic, referenced: &HashSet<String>, columns: &mut Vec<Column>) {
+    fn add_inferred_columns(&self, referenced: &HashSet<String>, columns: &mut Vec<Column>) {
         let Some(sample) = &self.sample else { return };
         let widened = self
             .mismatches
@@ -233,15 +275,8 @@ impl TopicSchema {
             if !is_wanted || !taken.insert(name.clone()) {
                 continue;
             }
-            let has_timestamps = sample.schema.get(path).is_some_and(|it| it.has_timestamps);
-            columns.push(Column {
-                warning: has_timestamps.then(|| (Use::ComparedAsText, timestamp_warning(topic, path))),
-                ..Column::new(
-                    name,
-                    RecordPart::Field(path.clone(), self.inferred_type(path, Kind::Null)),
-                    self.is_strict(),
-                )
-            });
+            let part = RecordPart::Field(path.clone(), self.inferred_type(path, Kind::Null));
+            columns.push(Column::new(name, part, self.is_strict()));
         }
     }
 
@@ -259,50 +294,4 @@ fn claim_name(taken: &mut HashSet<String>, name: &str, extend: fn(&str) -> Strin
         name = extend(&name);
     }
     name
-}
-
-fn hidden_field_warning(topic: &Topic, field: &Column) -> Option<String> {
-    let (name, of) = field.field()?;
-    let warning = format!(
-        "\"{name}\" is the built-in column of {}, which hides a field; write {} for the field",
-        topic.name, field.name
-    );
-    let of = match (of, &field.warning) {
-        // It comes from the registry. Declaring it alone would discard the types of the other fields.
-        (FieldType::Declared(_), _) => return Some(warning),
-        (_, Some((Use::ComparedAsText, _))) => Scalar::TimestampTz(None).into(),
-        _ => of.column_type(),
-    };
-    Some(format!(
-        "{warning}, or declare it: {}",
-        declare_command(topic, name, of)
-    ))
-}
-
-fn timestamp_warning(topic: &Topic, path: &[String]) -> String {
-    let advice = match path {
-        [name] => format!(
-            "declare their type: {}",
-            declare_command(topic, name, Scalar::TimestampTz(None).into())
-        ),
-        _ => "cast them to timestamptz".to_owned(),
-    };
-    format!(
-        "the timestamps in column \"{}\" of {} are compared as text; {advice}",
-        path.join("."),
-        topic.name
-    )
-}
-
-/// A field's name comes from the data, so it is quoted for the shell.
-fn declare_command(topic: &Topic, name: &str, of: ColumnType) -> String {
-    let column = format!("{} {of}", FieldPath::named(name));
-    match column.contains(['"', '$', '`', '\\', '!']) {
-        true => format!(
-            "weir kv columns {} --set '{}'",
-            topic.name,
-            column.replace('\'', r"'\''")
-        ),
-        false => format!("weir kv columns {} --set \"{column}\"", topic.name),
-    }
 }

@@ -7,6 +7,7 @@ use std::sync::{Arc, LazyLock};
 
 use datafusion::arrow::array::ArrayRef;
 use model::columns::{ColumnType, Datum, Scalar, parse_iso_date};
+use model::instant;
 use model::json::{EXACT, Number, Scanner};
 use values::{Interval, Numeric, Objects, Session, Type, Value, Zone};
 
@@ -144,7 +145,8 @@ fn push_directly(builder: &mut Builder, of: FieldType, mut value: Scanner<'_>, b
             });
         }
         (Scalar::Text | Scalar::Varchar(None) | Scalar::Opaque(_), Builder::Text(column)) => {
-            column.append_value(string(value, buffer)?);
+            let fits = |text: &&str| !matches!(of, FieldType::Inferred(Kind::Text)) || !instant::is_instant(text);
+            column.append_value(string(value, buffer).filter(fits)?);
         }
         (Scalar::Varchar(Some(length)), Builder::Text(column)) => {
             column.append_value(string(value, buffer).filter(|it| has_at_most(it, length))?);
@@ -197,8 +199,6 @@ fn push_inferred(builder: &mut Builder, kind: Kind, json: &str) -> Option<()> {
         _ if json == "null" => builder.push(&Value::Null),
         (Kind::Numeric, _) => builder.push(&Numeric::parse(json).ok()?.into()),
         (_, Builder::Int(column)) => column.append_value(json.parse().ok()?),
-        // As in the table engine, clamp out-of-range numbers to the finite range.
-        (_, Builder::Float(column)) => column.append_value(json.parse::<f64>().ok()?.clamp(f64::MIN, f64::MAX)),
         (_, Builder::Text(column)) => column.append_option(json::text(json)),
         _ => return None,
     }

@@ -28,6 +28,8 @@ pub(crate) struct Decoder {
     pub(super) relation: TopicTable,
     pub(super) schema: SchemaRef,
     pub(super) filter: Option<RowFilter>,
+    /// The part of the filter that reads no field, and so can exclude a record that cannot be decoded.
+    pub(super) record_filter: Option<RowFilter>,
     projection: Vec<usize>,
     /// The indexes of the projected and the filtered columns, sorted.
     pub(super) columns: Vec<usize>,
@@ -77,6 +79,7 @@ impl Decoder {
             projection: projection.to_vec(),
             relation,
             filter,
+            record_filter: None,
             columns,
             fields,
         }
@@ -96,6 +99,7 @@ impl Decoder {
             rows,
             max_column_bytes,
         };
+        self.check_decodable(&chunk)?;
         let decode_all = |schema, columns: &[usize]| {
             batch(
                 schema,
@@ -139,6 +143,9 @@ impl Decoder {
     /// Decodes a few rows of a table without the filter. Returns `None` if a value grows much or does not fit its column.
     pub(crate) fn try_decode_values(&self, records: &[Record]) -> Option<Vec<Vec<values::Value>>> {
         let fields = (self.locator).locate(records.iter().map(|it| it.value.as_deref().unwrap_or_default()));
+        if !fields.undecodable.is_empty() {
+            return None;
+        }
         let text =
             |bytes: Option<&[u8]>| bytes.map_or(values::Value::Null, |it| json::text_or_hex(it).into_owned().into());
         let mut rows = Vec::with_capacity(records.len());
@@ -158,6 +165,45 @@ impl Decoder {
             rows.push(row);
         }
         Some(rows)
+    }
+
+    /// Reading the fields of an undecodable record as NULL would leave it out of sums and conditions.
+    fn check_decodable(&self, chunk: &Chunk<'_>) -> Result<()> {
+        let rows = &chunk.fields.undecodable;
+        let first = match self.record_filter.as_ref().filter(|_| !rows.is_empty()) {
+            None => rows.first(),
+            Some(filter) => {
+                let columns = filter.columns.iter().map(|at| self.array(chunk, *at, rows));
+                let passes = filter
+                    .condition
+                    .evaluate(&batch(&filter.schema, rows.len(), columns)?)?;
+                let passes = passes.into_array(rows.len())?;
+                (passes.as_boolean().iter().position(|it| it == Some(true))).map(|at| &rows[at])
+            }
+        };
+        let Some(&row) = first else { return Ok(()) };
+        let (record, columns) = match self.relation.topic.is_table {
+            true => {
+                let key = json::text_or_hex(chunk.rows.key(row).unwrap_or_default());
+                (format!("row '{key:.100}'"), "key")
+            }
+            false => {
+                let Record { partition, offset, .. } = chunk.rows.records[row];
+                (
+                    format!("the record at offset {offset} of partition {partition}"),
+                    "offset",
+                )
+            }
+        };
+        let cause = match chunk.rows.value(row).and_then(<[u8]>::first_chunk::<5>) {
+            Some(&[0, id @ ..]) => format!("the registry has no schema {} that fits it", i32::from_be_bytes(id)),
+            _ => "it is not JSON".to_owned(),
+        };
+        Err(Fault::Data.because(format!(
+            "cannot read the fields of {record} in {}, because {cause}: exclude it by a condition on {columns} or value, such as \
+             value like '{{%'",
+            self.relation.topic.name
+        )))
     }
 
     fn array(&self, chunk: &Chunk<'_>, column: usize, rows: &[usize]) -> Result<ArrayRef> {

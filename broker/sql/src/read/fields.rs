@@ -30,6 +30,8 @@ struct FieldNode {
 /// The position of each wanted field in each row. A missing field is `null`.
 pub(super) struct Located<'j> {
     values: Vec<Scanner<'j>>,
+    /// The rows that are not JSON, so that it is unknown which fields they have.
+    pub(super) undecodable: Vec<usize>,
     field_count: usize,
 }
 
@@ -59,13 +61,19 @@ impl FieldLocator {
     pub(super) fn locate<'j>(&self, rows: impl ExactSizeIterator<Item = &'j [u8]>) -> Located<'j> {
         let field_count = self.field_count;
         let mut values = vec![null(); rows.len() * field_count];
-        for (found, row) in values.chunks_mut(field_count.max(1)).zip(rows) {
+        let mut undecodable = Vec::new();
+        for (at, (found, row)) in values.chunks_mut(field_count.max(1)).zip(rows).enumerate() {
             let text = || str::from_utf8(row).unwrap_or_default();
             if !self.locate_without_validation(row, found) && !self.root.locate_children(text(), found) {
                 found.fill(null());
+                undecodable.extend((!row.is_empty() && !model::json::is_value(text().as_bytes())).then_some(at));
             }
         }
-        Located { values, field_count }
+        Located {
+            values,
+            undecodable,
+            field_count,
+        }
     }
 
     /// Returns `false` if this fast path does not apply.

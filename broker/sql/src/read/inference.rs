@@ -4,9 +4,8 @@ use std::collections::HashMap;
 use std::ops::Range;
 
 use futures_util::TryStreamExt;
-use model::columns::Scalar;
-use model::json::{EXACT, Scanner};
-use model::{Condition, Find};
+use model::json::{Scanner, string_lossy};
+use model::{Condition, Find, instant};
 
 use crate::{Result, Source, Topic, Wanted, json};
 
@@ -25,32 +24,28 @@ pub(crate) enum Kind {
     Null,
     Bool,
     Int,
-    /// Integers, some of which a float would round.
-    WideInt,
-    Float,
-    /// Both fractions and integers that a float would round.
+    /// Numbers, some of which are fractions or wider than 64 bits.
     Numeric,
     Text,
+    /// Strings, some of which are ISO 8601 times. They are `text`, but compare as instants.
+    Time,
     /// JSON objects and arrays.
     Nested,
-    /// Values of mixed types, exposed as text.
+    /// Values of mixed types, exposed as text. They have no order.
     Mixed,
 }
 
 impl Kind {
-    /// The type of a JSON value. An integer beyond 64 bits is usually an id, so it becomes text to keep all digits.
+    /// The type of a JSON value.
     pub(crate) fn of(value: &str) -> Self {
         match value.as_bytes().first() {
             Some(b'n') => Kind::Null,
             Some(b't' | b'f') => Kind::Bool,
+            Some(b'"') if string_lossy(value).is_some_and(|text| instant::is_instant(&text)) => Kind::Time,
             Some(b'"') => Kind::Text,
             Some(b'[' | b'{') => Kind::Nested,
-            _ => match value.parse::<i64>() {
-                Ok(integer) if integer.unsigned_abs() <= EXACT || (integer as f64).to_string() == value => Kind::Int,
-                Ok(_) => Kind::WideInt,
-                Err(_) if value.contains(['.', 'e', 'E']) => Kind::Float,
-                Err(_) => Kind::Mixed,
-            },
+            _ if value.parse::<i64>().is_ok() => Kind::Int,
+            _ => Kind::Numeric,
         }
     }
 
@@ -58,34 +53,28 @@ impl Kind {
     pub(crate) fn widen(self, other: Kind) -> Self {
         match (self, other) {
             (Kind::Null, kind) | (kind, Kind::Null) => kind,
-            (Kind::Int, Kind::Float) | (Kind::Float, Kind::Int) => Kind::Float,
-            (Kind::Int, Kind::WideInt) | (Kind::WideInt, Kind::Int) => Kind::WideInt,
+            (Kind::Int, Kind::Numeric) | (Kind::Numeric, Kind::Int) => Kind::Numeric,
+            (Kind::Text, Kind::Time) | (Kind::Time, Kind::Text) => Kind::Time,
             _ if self == other => self,
-            _ if self.is_number() && other.is_number() => Kind::Numeric,
             _ => Kind::Mixed,
         }
     }
 
     /// Whether a column of this type can hold a JSON value.
     pub(super) fn holds(self, value: &str) -> bool {
-        let wider = self.widen(Kind::of(value));
-        wider == self || (self, wider) == (Kind::Int, Kind::WideInt)
+        self.widen(Kind::of(value)) == self
     }
 
-    /// A faster [`Kind::holds`] with false negatives.
+    /// A faster [`Kind::holds`] with false negatives. It takes a time for text, which matters only in the rows that a query uses.
     #[inline]
     pub(super) fn obviously_holds(self, mut value: Scanner<'_>) -> bool {
         match (self, value.peek()) {
-            (Kind::Mixed, _) | (_, Some(b'n')) | (Kind::Text, Some(b'"')) => true,
+            (Kind::Mixed, _) | (_, Some(b'n')) | (Kind::Text | Kind::Time, Some(b'"')) => true,
             (Kind::Bool, Some(b't' | b'f')) | (Kind::Nested, Some(b'[' | b'{')) => true,
-            (Kind::Int | Kind::WideInt, _) => value.number().is_some_and(|it| it.int().is_some()),
-            (Kind::Float, _) => value.number().is_some_and(|it| !it.is_whole() || it.fits_float()),
+            (Kind::Int, _) => value.number().is_some_and(|it| it.int().is_some()),
+            (Kind::Numeric, Some(b'-' | b'0'..=b'9')) => true,
             _ => false,
         }
-    }
-
-    fn is_number(self) -> bool {
-        matches!(self, Kind::Int | Kind::WideInt | Kind::Float | Kind::Numeric)
     }
 }
 
@@ -93,8 +82,6 @@ impl Kind {
 pub(super) struct InferredField {
     pub(super) path: Vec<String>,
     pub(super) kind: Kind,
-    /// Whether its first value is a string with a date and a time.
-    pub(super) has_timestamps: bool,
 }
 
 /// Fields by their paths, in the order in which they were first seen.
@@ -140,16 +127,12 @@ impl InferredSchema {
                 self.fields.push(InferredField {
                     path: path.to_vec(),
                     kind: Kind::Null,
-                    has_timestamps: false,
                 });
                 self.fields.len() - 1
             }
             None => return,
         };
         let field = &mut self.fields[index];
-        if field.kind == Kind::Null {
-            field.has_timestamps = value.contains(':') && Scalar::TimestampTz(None).read(value).is_some();
-        }
         field.kind = field.kind.widen(Kind::of(value));
     }
 }

@@ -15,7 +15,7 @@ mod scan;
 mod schema;
 
 pub(crate) use cache::SchemaCache;
-pub(crate) use columns::{Column, FieldType, RecordPart, Use};
+pub(crate) use columns::{Column, FieldType, HiddenField, RecordPart, TextOrder};
 pub(crate) use convert::{DEFAULT_SESSION, read_value};
 pub(crate) use decode::Decoder;
 pub(crate) use inference::Kind;

@@ -166,7 +166,18 @@ impl TableProvider for TopicTable {
         let infallible = filters.iter().filter(|it| is_infallible(it));
         let condition = conjunction(infallible.clone().cloned());
         let filter = condition.map(|it| self.row_filter(it, session)).transpose()?;
-        let decoder = Decoder::new(self.clone(), &indexes, filter);
+        let mut decoder = Decoder::new(self.clone(), &indexes, filter);
+        if !self.topic.has_json_rows {
+            let is_field = |name: &str| {
+                (self.columns.iter()).any(|it| it.name == name && matches!(it.part, RecordPart::Field(..)))
+            };
+            let without_fields = infallible
+                .clone()
+                .filter(|it| !it.column_refs().iter().any(|it| is_field(&it.name)));
+            decoder.record_filter = conjunction(without_fields.cloned())
+                .map(|it| self.row_filter(it, session))
+                .transpose()?;
+        }
         let mut by_column = BTreeMap::<_, Vec<_>>::new();
         for filter in infallible {
             if let [column] = Vec::from_iter(filter.column_refs())[..] {

@@ -10,7 +10,7 @@ use datafusion::logical_expr::{AggregateUDF, WindowFrame, WindowUDF};
 use values::{Aggregate, Function, Type, Value};
 
 use super::Subquery;
-use crate::execute::DataFusionCall;
+use crate::execute::{DataFusionCall, SORT_TEXT};
 
 /// Identifies a column within a query.
 pub(crate) type ColumnId = usize;
@@ -255,6 +255,11 @@ impl Scalar {
         }
     }
 
+    /// For a call of [`SORT_TEXT`], returns its argument.
+    pub(crate) fn as_sort_text(&self) -> Option<&Scalar> {
+        matches!(&self.kind, Kind::Function(call) if std::ptr::eq(call.function, &SORT_TEXT)).then(|| &self.operands[0])
+    }
+
     /// Whether the expression is cheap, stable and defined for all values, so that it may be evaluated for any row.
     pub(crate) fn cannot_fail(&self) -> bool {
         let is_total = match (&self.kind, &self.operands[..]) {
@@ -265,7 +270,7 @@ impl Scalar {
                     || (value.of, self.of) == (Type::Bpchar, Type::Text)
                     || (value.of.is_integer() && matches!(self.of, Type::Numeric | Type::Float8))
             }
-            _ => self.as_plain_like().is_some(),
+            _ => self.as_plain_like().is_some() || self.as_sort_text().is_some(),
         };
         is_total && self.operands.iter().all(Scalar::cannot_fail)
     }

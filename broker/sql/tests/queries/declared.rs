@@ -107,7 +107,7 @@ async fn queries_on_inferred_types_survive_a_declaration() {
     check(
         &registered,
         &[(
-            "select value, pg_typeof(value_) from t limit 1",
+            "select _value, pg_typeof(value_) from t limit 1",
             json!([[ORDERS[0], "bigint"]]),
         )],
     )
@@ -165,16 +165,6 @@ async fn json_operators_read_the_record_despite_a_text_column_named_value() {
 }
 
 #[tokio::test]
-async fn floats_that_are_written_as_wide_integers_stay_floats() {
-    let source = Memory::default().table("t", "", [r#"{"n":0.5}"#, r#"{"n":123456789012345680}"#]);
-    let cases = [(
-        "select pg_typeof(max(n)), count(n) from t",
-        json!([["double precision", 2]]),
-    )];
-    check(&Arc::new(source), &cases).await;
-}
-
-#[tokio::test]
 async fn a_strict_table_shows_only_its_columns() {
     let source = Arc::new(orders().declare("strict (value integer, tags text[])"));
     check(
@@ -208,7 +198,12 @@ async fn an_invalid_value_is_kept_and_reported_until_it_is_corrected() {
             .declare(COLUMNS)
             .put("odd", &format!(r#"{{"total":{invalid}}}"#));
         let query = "select total from t order by total desc limit 1";
-        assert_eq!(rows(&engine, &source, query).await, json!([[expected]]));
+        let odd = rows(&engine, &source, "select total from t where key = 'odd'").await;
+        assert_eq!(odd, json!([[expected]]));
+        match run(&engine, &source, query).await {
+            Ok(greatest) => assert!(expected.is_number() && greatest["rows"] == odd),
+            Err(error) => assert!(expected.is_string() && error.message.contains("key 'odd'"), "{error}"),
+        }
         assert!(
             warnings(&engine, &source, "select * from t")
                 .await
@@ -259,37 +254,6 @@ async fn an_equality_on_a_declared_column_is_one_read_of_the_matching_rows() {
             (1, 1),
             "{condition}"
         );
-    }
-}
-
-#[tokio::test]
-async fn warnings_name_the_command_that_declares_a_column() {
-    let (engine, source) = (
-        Engine::new(LIMITS),
-        orders()
-            .declare("id integer")
-            .put("k2", r#"{"$it's":"2026-03-01 10:00"}"#),
-    );
-    for (query, expected) in [
-        ("select max(value) from t", Some("\"value bigint\"")),
-        (
-            "select 1 from (select * from t) x where placed_at > '2026-03-01 12:00'",
-            Some("\"placed_at timestamptz\""),
-        ),
-        (
-            "select 1 from t order by \"$it's\"",
-            Some(r#"'"$it'\''s" timestamptz'"#),
-        ),
-        (
-            "select *, _value, value_ from t where placed_at > now() and note > 'a'",
-            None,
-        ),
-    ] {
-        let found = warnings(&engine, &source, query).await;
-        let argument = found
-            .as_ref()
-            .map(|it| it.split_once("weir kv columns t --set ").unwrap().1);
-        assert_eq!(argument, expected, "{query}");
     }
 }
 
@@ -366,12 +330,6 @@ async fn indexes_and_scans_agree_on_values_that_do_not_fit() {
         ),
         ("c numeric(4,2)", json!(["1.50", "n/a"]), "c = '1.5'", 1),
         ("c numeric(4,2)", json!([1, 1.005]), "c = 1.005", 1),
-        (
-            "strict (c date)",
-            json!(["2026-03-02", "n/a"]),
-            "c < '2026-03-02 00:00'",
-            1,
-        ),
     ] {
         let (query, mut responses) = (format!("select count(*) from t where {condition}"), Vec::new());
         for indexes in ["", "c"] {
@@ -382,36 +340,6 @@ async fn indexes_and_scans_agree_on_values_that_do_not_fit() {
             responses.push(response);
         }
         assert_eq!(responses[0].get("warnings"), responses[1].get("warnings"), "{query}");
-    }
-}
-
-#[tokio::test]
-async fn a_column_that_hides_the_record_key_is_reported() {
-    for (columns, query, is_reported) in [
-        (
-            "id int, key text, primary key (id)",
-            "select id from t where key = 'k0'",
-            true,
-        ),
-        ("id int, key text, primary key (key, id)", "select t.key from t", true),
-        (
-            "id int, key text, primary key (id)",
-            "select *, _key, key_ from t",
-            false,
-        ),
-        ("key text, primary key (key)", "select key from t", false),
-        (
-            "strict (id int, key text, primary key (id))",
-            "select key from t",
-            false,
-        ),
-    ] {
-        let found = warnings(&Engine::new(LIMITS), &Arc::new(orders().declare(columns)), query).await;
-        assert_eq!(
-            found.map(|it| it.contains("write _key")),
-            is_reported.then_some(true),
-            "{columns}: {query}"
-        );
     }
 }
 

@@ -13,6 +13,7 @@ mod pushdown;
 mod released;
 mod results;
 mod spill;
+mod undeclared;
 
 use std::sync::Arc;
 use std::time::Duration;

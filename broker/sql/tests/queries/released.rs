@@ -22,8 +22,13 @@ fn source() -> Arc<Memory> {
         timestamp: 1_700_000_000_123 + offset * 90_000_000,
         ..Record::row("k".into(), users[offset as usize].into())
     };
-    let tables = Memory::default().table("t", "n", users).table("u", "", orders);
-    Arc::new(tables.with("e", None, (0..3).map(event).collect()))
+    // These releases inferred `double precision` for fractions.
+    let floats = "f double precision";
+    let tables = Memory::default()
+        .table("t", "n", users)
+        .declare(floats)
+        .table("u", "", orders);
+    Arc::new(tables.with("e", None, (0..3).map(event).collect()).declare(floats))
 }
 
 async fn replay(corpus: &str) {

@@ -23,9 +23,9 @@ async fn json_fields_become_columns_with_their_original_names() {
     let all = run(&engine, &source, "select * from \"Shop.orders-v1\"").await.unwrap();
     assert_eq!(
         names(&all),
-        ["key", "userId", "user", "key_", "value_", "address", "tags", "value"]
+        ["_key", "userId", "user", "key_", "value_", "address", "tags", "_value"]
     );
-    let query = "select userid, user, key, key_, o.address.geo.lat, address.zip, tags ->> -1, value -> 'address' ->> 'zip', \
+    let query = "select userid, user, _key, key_, o.address.geo.lat, address.zip, tags ->> -1, value -> 'address' ->> 'zip', \
                  value #>> '{tags,0}' from a.b o where userId = 7";
     let expected = json!([[7, "bo", "k0", "own", 59.9, "0150", "b", "0150", "a"]]);
     assert_eq!(rows(&engine, &source, query).await, expected);
@@ -144,7 +144,7 @@ async fn topic_columns_expose_offset_key_headers_and_timestamp() {
     };
     let records = vec![
         record(0, b"a", Some(r#"{"offset":5,"n":1,"n":2}"#)),
-        record(1, b"\xff\0", Some(r#"{"n":4} and more"#)),
+        record(1, b"\xff\0", Some("4")),
         record(2, b"c", None),
     ];
     let (engine, source) = (
@@ -154,7 +154,7 @@ async fn topic_columns_expose_offset_key_headers_and_timestamp() {
     let found = rows(
         &engine,
         &source,
-        "select offset, offset_, key, n, headers ->> 'trace', value is null from log",
+        "select _offset, offset_, key, n, headers ->> 'trace', value is null from log",
     )
     .await;
     let expected = json!([
