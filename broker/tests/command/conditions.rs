@@ -94,3 +94,86 @@ fn array_element_paths_work_in_watches_transactions_and_unique_indexes() {
     assert_eq!(commit().json()["key"], "phantom");
     assert_eq!(events.next().unwrap()["key"], "phantom");
 }
+
+/// Values in ascending order that share their first digits or bytes, or that are misordered as text.
+fn close_values() -> Vec<String> {
+    let numbers = [
+        "0.1",
+        "0.10000000000000000001",
+        "20000000000000000001",
+        "20000000000000000002",
+    ];
+    let times = [
+        "2026-03-02T00:30:00+14:00",
+        "2026-03-01 12:30",
+        "2026-03-01T12:30:00.5Z",
+    ]
+    .map(String::from);
+    let strings = times
+        .into_iter()
+        .chain((0..4).map(|end| format!("{}{end}", "x".repeat(300))));
+    (numbers
+        .map(String::from)
+        .into_iter()
+        .chain(strings.map(|it| format!("\"{it}\""))))
+    .collect()
+}
+
+#[test]
+fn close_values_stay_distinct_and_in_order() {
+    let (weir, values) = (start(&[]), close_values());
+    weir.ok(&["kv", "create", "plain"], "");
+    weir.ok(&["kv", "create", "indexed", "-p", "2", "-c", "kv.indexes=a:unique"], "");
+    // The keys descend, so that they cannot break a tie in favour of the right order.
+    let keys = &"zyxwvutsrqponm"[..values.len()];
+    let keys_of = |page: &Value| -> String {
+        let rows = page["rows"].as_array().unwrap().iter();
+        rows.map(|row| row["key"].as_str().unwrap()).collect()
+    };
+    for table in ["plain", "indexed"] {
+        for (key, value) in keys.chars().zip(&values) {
+            weir.ok(
+                &["kv", "put", table, &key.to_string(), &format!(r#"{{"a":{value}}}"#)],
+                "",
+            );
+        }
+        for (order, expected) in [("a", keys.to_owned()), ("a%20desc", keys.chars().rev().collect())] {
+            let (mut found, mut after) = (String::new(), Some(String::new()));
+            while let Some(cursor) = after {
+                let page = query(&weir, table, "", &format!("&order={order}&limit=1{cursor}"));
+                found += &keys_of(&page);
+                after = page["next"].as_str().map(|next| format!("&after={next}"));
+            }
+            assert_eq!(found, expected, "{table}");
+        }
+        for (key, value) in keys.chars().zip(&values) {
+            let body = format!(r#"{{"find":{{"where":"a = $1","arg":[{value}]}}}}"#);
+            let page = http(&weir, &format!("POST /kv/{table}"), &[], &body).json();
+            assert_eq!(keys_of(&page), key.to_string(), "{table}: {value}");
+        }
+        let page = query(
+            &weir,
+            table,
+            "a between '2026-03-01 12:00' and '2026-03-01 18:00'",
+            "&order=a",
+        );
+        assert_eq!(keys_of(&page), keys[5..7]);
+        let mixed = http(&weir, &format!("GET /kv/{table}?max=a"), &[], "");
+        assert!(
+            mixed.status == 400 && mixed.body.contains("several types"),
+            "{}",
+            mixed.body
+        );
+    }
+    let duplicate = http(&weir, "PUT /kv/indexed/a", &[], r#"{"a":2.0000000000000000001e19}"#);
+    assert_eq!(duplicate.status, 409);
+}
+
+#[test]
+fn a_row_with_half_a_surrogate_pair_in_a_name_can_be_queried() {
+    let weir = start(&[]);
+    assert!(http(&weir, "PUT /kv/odd/7", &[], r#"{"\ud800":1,"a":{"\udc00":2,"b":3}}"#).status < 300);
+    assert_eq!(http(&weir, "PATCH /kv/odd/7", &[], r#"{"c":4}"#).status, 200);
+    let page = query(&weir, "odd", "id = '7'", "&key=id&select=id,a.b,c");
+    assert_eq!(page["rows"][0]["value"], json!({ "id": "7", "a": { "b": 3 }, "c": 4 }));
+}

@@ -13,6 +13,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::json;
 use serde_json::value::RawValue;
 
+use crate::search::Arguments;
 use crate::{Key, Operation, Request, Search, Table, Transaction, Write, reading};
 
 /// The maximum size of a POST body. The rows that it writes are limited to 16 MiB.
@@ -48,6 +49,15 @@ struct TableBody<'a> {
     as_of: Option<&'a RawValue>,
     group: Option<String>,
     confirm: Option<String>,
+}
+
+/// The field `find` of a [`TableBody`].
+#[derive(Deserialize)]
+struct SearchBody {
+    #[serde(default)]
+    arg: Arguments,
+    #[serde(flatten)]
+    params: serde_json::Map<String, serde_json::Value>,
 }
 
 impl Request {
@@ -169,7 +179,8 @@ fn parse_search(find: &str) -> Result<Search> {
         return Err(Error::TooLarge { what, limit });
     }
     let invalid = |_| Error::invalid("'find' must be an object with query parameters, such as \"where\"");
-    Search::from_json(serde_json::from_str(find).map_err(invalid)?)
+    let SearchBody { arg, params } = serde_json::from_str(find).map_err(invalid)?;
+    Search::from_json(params, &arg)
 }
 
 pub(crate) fn to_json(value: &impl serde::Serialize) -> String {

@@ -1,6 +1,8 @@
 //! Queries: `where=city = 'Oslo'&order=age desc&limit=20`, or the same parameters as a JSON object.
 
 use model::{Column, Condition, Cursor, Error, Find, Measure, Order, Result, Select, Summary, Values};
+use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
 use crate::{Key, MAX_ROWS, PAGE_BYTES};
@@ -36,6 +38,18 @@ pub enum Output {
     Sample(usize),
     /// The statistics of the whole table.
     Stats,
+}
+
+/// The field `arg` of a JSON query: one argument, or a list. Each is kept as text, because parsing would round long numbers.
+#[derive(Debug, Default)]
+pub(crate) struct Arguments(Vec<String>);
+
+impl<'de> Deserialize<'de> for Arguments {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let json = Box::<RawValue>::deserialize(deserializer)?;
+        let all = model::json::elements(json.get()).unwrap_or_else(|| vec![json.get()]);
+        Ok(Arguments(all.into_iter().map(str::to_owned).collect()))
+    }
 }
 
 impl Search {
@@ -83,7 +97,7 @@ impl Search {
                 },
             }
         }
-        let keyed = Find::keyed(Condition::parse(condition, &arguments)?, find.in_key);
+        let keyed = Find::keyed(Condition::parse_with_json(condition, &arguments)?, find.in_key);
         let is_unpaged = matches!(output, Output::All | Output::Count);
         if is_unpaged && !explain && (!find.order.is_empty() || find.after.is_some()) {
             return Err(Error::invalid(
@@ -120,7 +134,7 @@ impl Search {
                 limit.or(Some(DEFAULT_PAGE_ROWS))
             },
             most_bytes: PAGE_BYTES,
-            skip_invalid: true,
+            skip_invalid: summary.skip_invalid,
             ..keyed
         };
         Ok(Search {
@@ -136,8 +150,9 @@ impl Search {
     }
 
     /// Parses parameters from a JSON object. A repeated parameter is a list.
-    pub(crate) fn from_json(fields: Map<String, Value>) -> Result<Self> {
-        let (mut params, mut prefix) = (Vec::with_capacity(fields.len()), Vec::new());
+    pub(crate) fn from_json(fields: Map<String, Value>, arguments: &Arguments) -> Result<Self> {
+        let mut params = Vec::from_iter(arguments.0.iter().map(|json| ("arg".to_owned(), json.clone())));
+        let mut prefix = Vec::new();
         for (name, value) in fields {
             match value {
                 Value::Array(values) => params.extend(values.iter().map(|value| (name.clone(), value.to_string()))),
@@ -148,7 +163,6 @@ impl Search {
                         .0
                         .into();
                 }
-                value if name == "arg" => params.push((name, value.to_string())),
                 Value::Null => {}
                 Value::String(text) => params.push((name, text)),
                 value => params.push((name, value.to_string())),
@@ -191,7 +205,7 @@ impl Search {
     /// One page of the rows that this query selects.
     pub fn page(&self, after: Option<&Cursor>, limit: usize) -> Result<Self> {
         let kept = self.params.iter();
-        let kept = kept.filter(|(name, _)| ["where", "arg", "order", "key"].contains(&name.as_str()));
+        let kept = kept.filter(|(name, _)| ["where", "arg", "order", "key", "skip_invalid"].contains(&name.as_str()));
         let mut params: Vec<_> = kept.cloned().collect();
         params.push(("scan".to_owned(), self.find.scan.to_string()));
         params.push(("limit".to_owned(), limit.min(MAX_ROWS).to_string()));
@@ -230,10 +244,14 @@ impl Search {
     }
 }
 
-/// The value of a placeholder such as `$1`.
-pub(crate) fn parse_argument(text: &str) -> Result<Value> {
-    serde_json::from_str(text)
-        .map_err(|_| Error::invalid(format!("'arg' must be JSON, such as \"Oslo\" or 18, not {text}")))
+/// Checks the JSON text of a placeholder such as `$1`.
+pub(crate) fn parse_argument(text: &str) -> Result<String> {
+    match model::json::is_value(text.as_bytes()) {
+        true => Ok(text.to_owned()),
+        false => Err(Error::invalid(format!(
+            "'arg' must be JSON, such as \"Oslo\" or 18, not {text}"
+        ))),
+    }
 }
 
 /// The columns that a parameter such as `sum` sets. `distinct` is an alias of `group`.

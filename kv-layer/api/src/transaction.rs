@@ -40,6 +40,8 @@ pub struct Predicate {
     found: Vec<String>,
     /// The `next` cursor of the response. Rows after it cannot conflict.
     until: Option<String>,
+    #[serde(default)]
+    arg: crate::search::Arguments,
     #[serde(flatten)]
     params: Map<String, Value>,
     /// The text that [`Predicate::from_json`] was given.
@@ -113,7 +115,7 @@ impl Predicate {
     }
 
     pub fn validate(&self) -> Result<PredicateRead> {
-        let search = Search::from_json(self.params.clone())?;
+        let search = Search::from_json(self.params.clone(), &self.arg)?;
         if search.output != Output::Page || search.explain {
             return Err(Error::invalid(
                 "a transaction can depend only on queries that return a page of rows: remove all, count, explain, stats, sample and \

@@ -65,7 +65,7 @@ impl Watch {
                 }
             }
         }
-        let condition = Condition::parse(&condition, &arguments)?;
+        let condition = Condition::parse_with_json(&condition, &arguments)?;
         Ok(Watch {
             from,
             group,

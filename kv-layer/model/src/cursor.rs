@@ -69,11 +69,11 @@ impl Cursor {
 impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let values = self.values.iter().map(|value| match value {
-            Found::List(_) | Found::Other => serde_json::Value::Array(Vec::new()),
-            single => single.to_json(),
+            Found::List(_) | Found::Other => "[]".to_owned(),
+            single => single.to_json_text(),
         });
-        let list: Vec<_> = std::iter::once(self.order.as_str().into()).chain(values).collect();
-        let text = serde_json::Value::Array(list).to_string();
+        let order = serde_json::Value::from(self.order.as_str()).to_string();
+        let text = format!("[{}]", Vec::from_iter(std::iter::once(order).chain(values)).join(","));
         let bytes = [text.as_bytes(), b"\n", &self.key].concat();
         f.write_str(&BASE64_URL_SAFE_NO_PAD.encode(bytes))
     }
@@ -110,7 +110,7 @@ mod tests {
     fn cursor_round_trips_through_text() {
         let order = Order::parse("a, b desc, c, d, e, f").unwrap();
         let picker = Picker::new(order.iter().map(|order| &order.field));
-        let row = br#"{"a":18446744073709551615,"b":0.1,"c":"o\"\nslo","d":[1],"e":true}"#;
+        let row = br#"{"a":18446744073709551615,"b":0.10000000000000000000001,"c":"o\"\nslo","d":[1],"e":true}"#;
         let values: Vec<_> = picker.pick(row).unwrap().into_iter().map(Found::into_sorted).collect();
         for key in [&b"ana"[..], b"", b"\n\xff\n"] {
             let cursor = Cursor::behind(&order, values.clone(), key);

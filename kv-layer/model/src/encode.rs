@@ -1,17 +1,19 @@
-//! The order-preserving encoding of index entries: byte order equals the sort order, [`Found::order`].
+//! The order-preserving encoding of index entries: byte order follows the sort order, [`Found::order`].
 //!
 //! ```text
 //! null, missing  10
 //! false, true    20, 21
-//! number         30, the value rounded down to a sortable f64 (8); from 2^53 also the remainder (2)
+//! number         30, its anchor as a sortable f64 (8), from 2^53 also the remainder (2), then 01
+//!   wide         30, its anchor likewise, then 00 if below it or 02 if above, and a hash of the digits (16)
 //! text           40, its bytes with 00 as 00 FF, then 00 01
 //!   over 256     40, the first 256 bytes escaped likewise, then 00 02 and a hash of the whole string (16)
+//!   a time       40, its sort text, then 00 03 and a checksum of its spelling (4)
 //! list, object   50
 //! ```
 //!
-//! - Equal values have equal encodings. The encoding is prefix-free, so values can be concatenated.
-//! - Strings that share their first 256 bytes are not in string order. Callers that need the exact order must read the
-//!   rows.
+//! - Scalars have the same encoding exactly if they are equal. The encoding is prefix-free, so values can be concatenated.
+//! - Strings that share their first 256 bytes, and numbers on one side of an [anchor](crate::Number), are adjacent but not in order.
+//!   Queries read all such rows, and compare their values.
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -19,13 +21,10 @@ use std::ops::Range;
 use twox_hash::XxHash3_128;
 
 use crate::index::intersect;
-use crate::{ExtendedTest, Found, Test, Value};
+use crate::{ExtendedTest, Found, Test, Value, instant};
 
 /// Length in bytes of the prefix by which an index sorts a string.
-pub const TEXT_SORTED: usize = 256;
-/// How many leading bytes of a string are kept in both its sort key and its index entry. This is less than
-/// [`TEXT_SORTED`] because sort keys are truncated at a character boundary.
-pub(crate) const COMPARABLE_PREFIX_LEN: usize = TEXT_SORTED - 6;
+const TEXT_SORTED: usize = 256;
 
 /// Length of the prefix by which the key index sorts a key. Equals the maximum key size for Weir's own writers.
 pub const KEY_SORTED: usize = 16 << 10;
@@ -47,7 +46,14 @@ pub fn append(value: &Found<'_>, bytes: &mut Vec<u8>) {
             bytes.push(TAG_NUMBER);
             number.encode(bytes);
         }
-        Found::Text(text) => append_text(text.as_bytes(), TEXT_SORTED, bytes),
+        Found::Text(text) => match instant::sort_text(text) {
+            sorted if sorted == *text => append_text(text.as_bytes(), TEXT_SORTED, bytes),
+            sorted => {
+                append_text_prefix(sorted.as_bytes(), bytes);
+                bytes.extend_from_slice(&[0, 3]);
+                bytes.extend_from_slice(&crc32fast::hash(text.as_bytes()).to_be_bytes());
+            }
+        },
         Found::List(_) | Found::Other => bytes.push(TAG_OTHER),
     }
 }
@@ -136,10 +142,50 @@ pub fn ranges(test: &Test) -> Vec<Range<Vec<u8>>> {
     }
 }
 
+/// The entries of all strings with this prefix. A time among them can sort on the day before or after its date.
 fn prefix_range(prefix: &str) -> Range<Vec<u8>> {
+    let range = sort_text_range(prefix);
+    match instant::dates_with_prefix(prefix) {
+        Some((first, last)) => {
+            range.start.min(sort_text_range(&first).start)..range.end.max(sort_text_range(&last).end)
+        }
+        None => range,
+    }
+}
+
+fn sort_text_range(prefix: &str) -> Range<Vec<u8>> {
     let mut bytes = Vec::new();
     append_text_prefix(prefix.as_bytes(), &mut bytes);
     beginning_with(bytes)
+}
+
+/// The entries that an index does not order relative to `value`, and whether all of them are a tie with it.
+fn unordered_range(value: &Found<'_>) -> (Range<Vec<u8>>, bool) {
+    match value {
+        Found::Text(text) if text.len() >= TEXT_SORTED => (sort_text_range(text), false),
+        Found::Text(text) => {
+            let start = sort_text_range(&instant::sort_text(text)).start;
+            ([&start[..], &[0, 1]].concat()..[&start[..], &[0, 4]].concat(), true)
+        }
+        Found::Number(number) if number.is_wide() => {
+            let mut bytes = vec![TAG_NUMBER];
+            number.encode_position(&mut bytes);
+            (beginning_with(bytes), false)
+        }
+        other => (beginning_with(encode_value(other)), true),
+    }
+}
+
+/// Like [`Found::order`], but two values are also a tie if an index does not order them.
+pub(crate) fn compare_in_index(one: &Found<'_>, other: &Found<'_>) -> Ordering {
+    match (one, other) {
+        (Found::Number(one), Found::Number(other)) => one.compare_positions(other),
+        (Found::Text(one), Found::Text(other)) => {
+            let (one, other) = (instant::sort_text(one), instant::sort_text(other));
+            one.bytes().take(TEXT_SORTED).cmp(other.bytes().take(TEXT_SORTED))
+        }
+        _ => one.order(other),
+    }
 }
 
 fn encode_value(value: &Found<'_>) -> Vec<u8> {
@@ -156,12 +202,8 @@ fn comparison_ranges(value: &Value, less: bool, inclusive: bool) -> Vec<Range<Ve
         Value::Number(_) => (TAG_NUMBER, TAG_NUMBER),
         Value::Text(_) => (TAG_TEXT, TAG_TEXT),
     };
-    let (same, inclusive) = match value {
-        // Long strings with the same prefix are ordered by hash, so they can be on either side.
-        Value::Text(text) if text.len() > TEXT_SORTED => (prefix_range(text), true),
-        value => (beginning_with(encode_value(&value.into())), inclusive),
-    };
-    let range = match (less, inclusive) {
+    let (same, is_tie) = unordered_range(&value.into());
+    let range = match (less, inclusive || !is_tie) {
         (true, true) => vec![first]..same.end,
         (true, false) => vec![first]..same.start,
         (false, true) => same.start..vec![last + 1],
@@ -173,15 +215,8 @@ fn comparison_ranges(value: &Value, less: bool, inclusive: bool) -> Vec<Range<Ve
 /// Narrows an index range to resume at `value` of the field after `prefix`. The result may include some earlier
 /// entries.
 pub fn from_value(range: &Range<Vec<u8>>, prefix: &[u8], value: &Found<'_>, descending: bool) -> Range<Vec<u8>> {
-    let mut bytes = prefix.to_vec();
-    match value {
-        // The sort key may be truncated earlier than the index entry.
-        Found::Text(text) if text.len() > COMPARABLE_PREFIX_LEN => {
-            append_text_prefix(&text.as_bytes()[..COMPARABLE_PREFIX_LEN], &mut bytes)
-        }
-        other => append(other, &mut bytes),
-    }
-    let from = beginning_with(bytes);
+    let (from, _) = unordered_range(value);
+    let from = [prefix, &from.start].concat()..[prefix, &from.end].concat();
     match descending {
         false => range.start.clone().max(from.start)..range.end.clone(),
         true => range.start.clone()..range.end.clone().min(from.end),
@@ -242,8 +277,8 @@ mod tests {
         assert_eq!((bytes("{}"), bytes("[1]")), (vec![0x50], vec![0x50]));
         assert_eq!(bytes(r#""a\u0000b""#), b"\x40a\x00\xFFb\x00\x01");
         assert_eq!((bytes("1.0"), bytes("-0")), (bytes("1"), bytes("0")));
-        assert_eq!(bytes("1"), [0x30, 0xBF, 0xF0, 0, 0, 0, 0, 0, 0]);
-        assert_eq!(bytes("9007199254740993"), [0x30, 0xC3, 0x40, 0, 0, 0, 0, 0, 0, 0, 1]);
+        assert_eq!(bytes("1"), [0x30, 0xBF, 0xF0, 0, 0, 0, 0, 0, 0, 1]);
+        assert_eq!(bytes("9007199254740993"), [0x30, 0xC3, 0x40, 0, 0, 0, 0, 0, 0, 0, 1, 1]);
         let long = bytes(&format!("\"{}\"", "x".repeat(300)));
         assert_eq!((long.len(), &long[257..259]), (1 + 256 + 2 + 16, &[0, 2][..]));
     }
@@ -296,6 +331,8 @@ mod tests {
     fn value() -> impl Strategy<Value = Value> {
         let text = prop_oneof![
             "[\u{0}\u{1}ab\u{ff}]{0,4}",
+            crate::instant::tests::TIME,
+            "1999-12-31|2000-01-01|2000-03|2",
             ("[ab]{0,2}", 253_usize..258, "[\u{0}ab]{0,3}").prop_map(|(a, fill, b)| a + &"m".repeat(fill) + &b),
         ];
         prop_oneof![
@@ -308,6 +345,7 @@ mod tests {
             (-5_i64..5).prop_map(|near| Value::from(-(1 << 53) + near)),
             any::<f64>().prop_map(|float| Number::from_f64(float).map_or(Value::Null, Value::Number)),
             (-9_i8..9).prop_map(|quarters| Value::from(f64::from(quarters) / 4.0)),
+            "-?(0\\.(1|09{20}|10{20}[12])|1234567890123456789012[0-2])".prop_map(|it| Value::from_json(&it).unwrap()),
             text.prop_map(Value::from),
         ]
     }
@@ -317,7 +355,7 @@ mod tests {
             Value::Text(text) => Some(text),
             _ => None,
         });
-        let begin = (text, 0_usize..300)
+        let begin = (text, prop_oneof![0_usize..14, 0_usize..300])
             .prop_map(|(text, length)| text.chars().take(length).collect::<String>())
             .boxed();
         prop_oneof![
@@ -333,12 +371,6 @@ mod tests {
         ]
     }
 
-    fn share_long_prefix(one: &Value, other: &Value) -> bool {
-        matches!((one, other), (Value::Text(one), Value::Text(other))
-            if one.len().max(other.len()) > TEXT_SORTED
-                && one.as_bytes().iter().take(TEXT_SORTED).eq(other.as_bytes().iter().take(TEXT_SORTED)))
-    }
-
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(4000))]
 
@@ -346,11 +378,10 @@ mod tests {
         fn value_encoding_preserves_order(one in value(), other in value()) {
             let order = Found::from(&one).order(&Found::from(&other));
             let (a, b) = (encode_value(&Found::from(&one)), encode_value(&Found::from(&other)));
-            if share_long_prefix(&one, &other) {
-                prop_assert_eq!(a == b, order.is_eq());
-            } else {
-                prop_assert_eq!(a.cmp(&b), order);
-            }
+            let in_index = compare_in_index(&Found::from(&one), &Found::from(&other));
+            prop_assert_eq!(a == b, one == other);
+            prop_assert!(in_index.is_eq() || (a.cmp(&b), in_index) == (order, order));
+            prop_assert_eq!(unordered_range(&Found::from(&one)).0.contains(&b), in_index.is_eq());
             prop_assert!(a == b || !a.starts_with(&b));
         }
 
@@ -359,7 +390,7 @@ mod tests {
             let ranges = ranges(&test);
             prop_assert!(ranges.iter().all(|range| !range.is_empty()));
             prop_assert!(ranges.windows(2).all(|pair| pair[0].end <= pair[1].start));
-            let row = serde_json::json!({ "a": serde_json::Value::from(&value) }).to_string();
+            let row = format!("{{\"a\":{}}}", value.to_json_text());
             let condition = Condition::test(FieldPath::named("a"), test);
             if condition.holds(row.as_bytes()).unwrap() {
                 // Real index entries have more bytes after the field.

@@ -229,7 +229,7 @@ impl Index {
     pub fn show(&self, row: &[u8]) -> String {
         let found = self.typed(&Columns::default()).picker().pick(row).unwrap_or_default();
         let shown = self.fields.iter().zip(&found).map(|(field, found)| {
-            let mut value = found.to_json().to_string();
+            let mut value = found.to_json_text();
             if let Some((end, _)) = value.char_indices().nth(MAX_DISPLAY_CHARS) {
                 value.truncate(end);
                 value.push('…');
@@ -271,10 +271,9 @@ impl Index {
                 tests
                     .iter()
                     .filter(|(tested, ..)| *tested == field)
-                    .map(|(_, test, rounded)| (&**test, rounded))
+                    .map(|(_, test)| &**test)
             };
-            let value = of_field().find_map(|(test, rounded)| match test {
-                _ if rounded.is_some() => None,
+            let value = of_field().find_map(|test| match test {
                 Test::Eq(value) | Test::Has(value) => Some(Found::from(value)),
                 Test::IsNull => Some(Found::Null),
                 _ => None,
@@ -285,12 +284,12 @@ impl Index {
                 continue;
             }
             // Different elements of a list can pass different tests, so their ranges must not be intersected.
-            let is_list = field.has_lists() || of_field().any(|(test, _)| matches!(test, Test::Has(_)));
+            let is_list = field.has_lists() || of_field().any(|test| matches!(test, Test::Has(_)));
             let usable = if is_list { 1 } else { usize::MAX };
             let ranges = of_field()
-                .filter(|(test, _)| is_indexable(test))
+                .filter(|test| is_indexable(test))
                 .take(usable)
-                .map(|(test, rounded)| rounded.clone().unwrap_or_else(|| encode::ranges(test)));
+                .map(encode::ranges);
             let Some(ranges) = ranges.reduce(|one, other| intersect(&one, &other)) else {
                 break;
             };
@@ -352,22 +351,13 @@ fn cross_product(fields: impl Iterator<Item = Vec<Vec<u8>>>) -> Option<Vec<Vec<u
     Some(all)
 }
 
-/// A field, a test on its keys, and the test's [`FieldPath::rounded_ranges`].
-type KeyTest<'c> = (&'c FieldPath, Cow<'c, Test>, Option<Vec<Range<Vec<u8>>>>);
-
 /// The tests that every matching row must pass, as they apply to index entries.
-pub(crate) fn key_tests(condition: &Condition) -> Vec<KeyTest<'_>> {
+pub(crate) fn key_tests(condition: &Condition) -> Vec<(&FieldPath, Cow<'_, Test>)> {
     let mut tests = Vec::new();
     collect_conjuncts(condition, &mut tests);
     let tests = tests.into_iter();
     tests
-        .map(|(field, test)| {
-            (
-                field,
-                field.test_on_keys(test).map_or(Cow::Borrowed(test), Cow::Owned),
-                field.rounded_ranges(test),
-            )
-        })
+        .map(|(field, test)| (field, field.test_on_keys(test).map_or(Cow::Borrowed(test), Cow::Owned)))
         .collect()
 }
 

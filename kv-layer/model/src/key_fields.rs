@@ -4,8 +4,6 @@ use std::borrow::Cow;
 use std::fmt;
 use std::str::FromStr;
 
-use serde_json::{Map, Value as Json};
-
 use crate::condition::Lexer;
 use crate::{
     Condition, Error, FieldPath, Found, KeyFormat, KvRow, Number, Order, Picker, Result, Shape, Test, Value, Values,
@@ -78,15 +76,17 @@ impl KeyFields {
     }
 
     /// Decodes a key into a JSON object of its fields.
-    fn decode_key(&self, key: &[u8]) -> Result<Map<String, Json>> {
+    fn decode_key(&self, key: &[u8]) -> Result<String> {
         let texts = string_key_format(self.paths.len())?.split(key)?;
         let fields = self.paths.iter().zip(&self.are_text).zip(texts);
         let field = |((path, is_text), text): ((&FieldPath, &bool), String)| {
-            let json = serde_json::from_str(&text).ok();
-            let json = json.filter(|json: &Json| !is_text && (json.is_number() || json.is_boolean()));
-            (path.names()[0].clone(), json.unwrap_or(Json::String(text)))
+            let name = Found::Text(path.names()[0].as_str().into()).to_json_text();
+            match parse_field(&text, *is_text) {
+                quoted @ Found::Text(_) => format!("{name}:{}", quoted.to_json_text()),
+                _ => format!("{name}:{text}"),
+            }
         };
-        Ok(fields.map(field).collect())
+        Ok(format!("{{{}}}", Vec::from_iter(fields.map(field)).join(",")))
     }
 }
 
@@ -120,11 +120,11 @@ fn key_text(value: &Value) -> Option<&str> {
 
 /// Converts the text of a key field to its value in the row.
 fn parse_field(text: &str, is_text: bool) -> Found<'_> {
-    let json = if is_text { None } else { serde_json::from_str(text).ok() };
-    match json {
-        Some(Json::Number(_)) => Number::parse(text).map_or(Found::Other, Found::Number),
-        Some(Json::Bool(bool)) => Found::Bool(bool),
-        _ => Found::Text(Cow::Borrowed(text)),
+    match text {
+        _ if is_text => Found::Text(Cow::Borrowed(text)),
+        "true" | "false" => Found::Bool(text == "true"),
+        _ => (crate::json::Number::of(text.as_bytes()).and_then(|_| Number::parse(text)))
+            .map_or(Found::Text(Cow::Borrowed(text)), Found::Number),
     }
 }
 
@@ -203,7 +203,7 @@ impl Shape for AsStored {
         if self.fields.agree(key, &found) {
             return Ok(Some(Cow::Borrowed(value)));
         }
-        let of_key = Json::Object(self.fields.decode_key(key).map_err(decode_error)?).to_string();
+        let of_key = self.fields.decode_key(key).map_err(decode_error)?;
         crate::merge(value, of_key.as_bytes())
             .map(|whole| Some(whole.into()))
             .map_err(decode_error)
@@ -247,7 +247,7 @@ mod tests {
         let rows = AsStored::new(Values::Json, "shop, number json, part json".parse().unwrap());
         let json = |key: &str, value: &str| {
             let whole = rows.json(key.as_bytes(), value.as_bytes()).unwrap().unwrap();
-            serde_json::from_slice::<Json>(&whole).unwrap()
+            serde_json::from_slice::<serde_json::Value>(&whole).unwrap()
         };
         let whole = serde_json::json!({ "shop": "7/b", "number": 8, "part": "x", "a": 1 });
         assert_eq!(json("7%2Fb/8/x", r#"{"a":1}"#), whole);
@@ -258,6 +258,8 @@ mod tests {
             json("7%2Fb/8/x", r#"{"a":1,"shop":"7%2Fb","number":8,"part":"x"}"#),
             whole
         );
+        let wide = rows.json(b"a/20000000000000000001/x", b"{}").unwrap().unwrap();
+        assert_eq!(*wide, *br#"{"shop":"a","number":20000000000000000001,"part":"x"}"#);
         assert!(matches!(rows.json(b"a/b", b"{}"), Err(Error::Decode { key, .. }) if key == "a/b"));
     }
 

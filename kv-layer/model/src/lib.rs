@@ -20,6 +20,8 @@ mod error_json;
 mod full_text;
 mod index;
 #[doc(hidden)]
+pub mod instant;
+#[doc(hidden)]
 pub mod json;
 mod key;
 mod key_fields;

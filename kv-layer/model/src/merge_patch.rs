@@ -108,17 +108,24 @@ fn apply_patch<'j>(mut object: Object<'j>, patch: Object<'j>, depth: usize) -> R
 #[derive(Default)]
 struct Object<'j> {
     /// A removed field has the value `None`.
-    fields: Vec<(Cow<'j, str>, Option<Cow<'j, str>>)>,
-    positions: HashMap<Cow<'j, str>, usize>,
+    fields: Vec<(Name<'j>, Option<Cow<'j, str>>)>,
+    positions: HashMap<Cow<'j, [u8]>, usize>,
+}
+
+/// A field's name. It need not be Unicode, because JSON allows unpaired surrogates.
+struct Name<'j> {
+    written: json::Text<'j>,
+    unescaped: Cow<'j, [u8]>,
 }
 
 impl<'j> Object<'j> {
     /// If a name is repeated, its last value wins.
     fn from_json(text: &'j str) -> Option<Self> {
         let mut object = Object::default();
-        for (name, value) in json::members(text)? {
-            object.set(name, Some(value.into()));
-        }
+        json::each_member(text, |written, value| {
+            let unescaped = written.to_bytes();
+            object.set(Name { written, unescaped }, Some(value.into()));
+        })?;
         Some(object)
     }
 
@@ -127,33 +134,35 @@ impl<'j> Object<'j> {
         object.ok_or_else(|| json::not_an_object(what, bytes))
     }
 
-    fn get(&self, name: &str) -> Option<&str> {
-        let (_, value) = &self.fields[*self.positions.get(name)?];
+    fn get(&self, name: &Name<'_>) -> Option<&str> {
+        let (_, value) = &self.fields[*self.positions.get(&*name.unescaped)?];
         value.as_deref()
     }
 
-    fn set(&mut self, name: Cow<'j, str>, value: Option<Cow<'j, str>>) {
-        match self.positions.get(&name) {
+    fn set(&mut self, name: Name<'j>, value: Option<Cow<'j, str>>) {
+        match self.positions.get(&name.unescaped) {
             Some(index) => self.fields[*index].1 = value,
             None => {
-                self.positions.insert(name.clone(), self.fields.len());
+                self.positions.insert(name.unescaped.clone(), self.fields.len());
                 self.fields.push((name, value));
             }
         }
     }
 
-    fn into_fields(self) -> impl Iterator<Item = (Cow<'j, str>, Cow<'j, str>)> {
+    fn into_fields(self) -> impl Iterator<Item = (Name<'j>, Cow<'j, str>)> {
         self.fields.into_iter().filter_map(|(name, value)| Some((name, value?)))
     }
 
     fn into_json(self) -> String {
-        let mut text = String::from("{");
+        let mut text = vec![b'{'];
         for (name, value) in self.into_fields() {
-            let comma = if text.len() > 1 { "," } else { "" };
-            let name = serde_json::to_string(&name).expect("a string can be serialized");
-            text.extend([comma, &name, ":", &value]);
+            text.extend((text.len() > 1).then_some(b','));
+            name.written.push_to(&mut text);
+            text.push(b':');
+            text.extend_from_slice(value.as_bytes());
         }
-        text + "}"
+        text.push(b'}');
+        String::from_utf8(text).expect("all parts come from strings")
     }
 }
 
@@ -161,6 +170,12 @@ impl<'j> Object<'j> {
 mod tests {
     fn merge(row: &str, patch: &str) -> String {
         String::from_utf8(super::merge(row.as_bytes(), patch.as_bytes()).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn names_with_unpaired_surrogates_are_kept_apart() {
+        let merged = merge(r#"{"\ud800":1,"\ud801":2}"#, r#"{"\uD801":3,"a":4}"#);
+        assert_eq!(merged, r#"{"\ud800":1,"\ud801":3,"a":4}"#);
     }
 
     /// The examples in RFC 7396, Appendix A, in which both inputs are objects.

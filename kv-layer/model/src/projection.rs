@@ -1,5 +1,6 @@
 //! Field lists, and the projection of rows onto them.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -87,21 +88,30 @@ impl fmt::Display for Select {
 }
 
 /// The fields of a JSON object, with unparsed values.
-pub struct RawFields<'r>(BTreeMap<String, &'r RawValue>);
+pub struct RawFields<'r>(BTreeMap<Cow<'r, str>, &'r str>);
 
 impl<'r> RawFields<'r> {
     /// Splits a row's JSON into its top-level fields.
     pub fn of(row: &'r [u8]) -> Result<Self> {
-        let fields = serde_json::from_slice(row).map_err(|_| json::not_an_object("the value", row))?;
-        Ok(RawFields(fields))
+        let fields = str::from_utf8(row).ok().and_then(Self::split);
+        fields.ok_or_else(|| json::not_an_object("the value", row))
+    }
+
+    /// Omits the names that have an unpaired surrogate, because no path can refer to them.
+    fn split(object: &'r str) -> Option<Self> {
+        let mut fields = BTreeMap::new();
+        json::each_member(object, |name, value| {
+            fields.extend(name.to_str().map(|name| (name, value)))
+        })?;
+        Some(RawFields(fields))
     }
 
     /// The field's value, or `None` if it is missing or `null`.
     pub fn at(&self, field: &FieldPath) -> Option<&'r RawValue> {
         let (outermost, inner) = field.names().split_first()?;
-        let inside = |value: &'r RawValue, name| Self::of(value.get().as_bytes()).ok()?.0.remove(name);
-        let value = inner.iter().try_fold(*self.0.get(outermost)?, inside)?;
-        (value.get() != "null").then_some(value)
+        let inside = |value: &'r str, name: &String| Self::split(value)?.0.remove(name.as_str());
+        let value = inner.iter().try_fold(*self.0.get(outermost.as_str())?, inside)?;
+        serde_json::from_str(value).ok().filter(|_| value != "null")
     }
 
     /// Returns JSON with only these fields, preserving their nesting. Missing fields are omitted.
@@ -113,16 +123,18 @@ impl<'r> RawFields<'r> {
     /// The path length bounds the recursion.
     fn project(&self, paths: &[&[String]]) -> String {
         let kept = self.0.iter().filter_map(|(name, value)| {
-            let inner = paths
-                .iter()
-                .filter_map(|path| path.strip_prefix(std::slice::from_ref(name)));
+            let inner = paths.iter().filter_map(|path| {
+                path.split_first()
+                    .filter(|(first, _)| *first == name)
+                    .map(|(_, rest)| rest)
+            });
             let inner: Vec<_> = inner.collect();
             let value = match inner.iter().any(|path| path.is_empty()) {
-                true => value.get().to_owned(),
+                true => (*value).to_owned(),
                 false if inner.is_empty() => return None,
-                false => RawFields::of(value.get().as_bytes()).ok()?.project(&inner),
+                false => RawFields::split(value)?.project(&inner),
             };
-            Some(format!("{}:{value}", serde_json::Value::from(name.as_str())))
+            Some(format!("{}:{value}", serde_json::Value::from(&**name)))
         });
         format!("{{{}}}", kept.collect::<Vec<_>>().join(","))
     }

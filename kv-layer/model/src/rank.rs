@@ -6,8 +6,8 @@ use std::cmp::Ordering;
 use bytes::Bytes;
 
 use crate::condition::json_text;
-use crate::encode::{self, COMPARABLE_PREFIX_LEN};
-use crate::{Cursor, FieldPath, Find, Found, KeyFormat, Order, Picker, Relevance, Result};
+use crate::typed::stored_value;
+use crate::{Cursor, FieldPath, Find, Found, KeyFormat, Order, Picker, Relevance, Result, encode, instant};
 
 /// A query's compiled sort order, which computes and compares [`Rank`]s. Ties are broken by typed key order.
 #[derive(Debug, Clone)]
@@ -24,16 +24,20 @@ pub struct Ranking {
 pub struct Rank {
     /// The row's values in the sort fields.
     fields: Vec<Found<'static>>,
-    /// The position and the cursor value of each field that has a collation, and so a key in `fields`.
+    /// The position and the stored value of each field that has a collation, and so a key in `fields`. A cursor holds these, so
+    /// that it needs no declaration to be read.
     stored: Vec<(usize, Found<'static>)>,
     key: Bytes,
     /// The order-preserving encoding of `key`.
     encoded_key: Bytes,
 }
 
-/// Truncates a string to the leading bytes that both its sort key and its index entry keep.
-fn truncate_for_index_comparison(text: &str) -> &[u8] {
-    &text.as_bytes()[..text.len().min(COMPARABLE_PREFIX_LEN)]
+/// Converts a time to UTC once, instead of in each comparison.
+fn sort_key(found: Found<'_>) -> Found<'static> {
+    match found {
+        Found::Text(text) if instant::is_instant(&text) => Found::Text(instant::sort_text(&text).into_owned().into()),
+        other => other.into_sorted(),
+    }
 }
 
 impl Rank {
@@ -107,9 +111,9 @@ impl Ranking {
         let mut stored = Vec::new();
         let fields = picked.into_iter().enumerate().map(|(position, found)| {
             let Some(collation) = self.order[position].field.collation() else {
-                return found.into_sorted();
+                return sort_key(found);
             };
-            stored.push((position, collation.cursor_value(&found)));
+            stored.push((position, stored_value(&found).into_sorted()));
             collation.sort_key(&found).into_sorted()
         });
         let rank = self.build_rank(fields.collect(), key);
@@ -126,9 +130,7 @@ impl Ranking {
         let mut rank = self.build_rank(fields.to_vec(), &Bytes::copy_from_slice(key));
         for (position, (order, value)) in self.order.iter().zip(fields).enumerate() {
             if let Some(collation) = order.field.collation() {
-                rank.fields[position] = collation
-                    .sort_key(&json_text(&value.to_json().to_string()))
-                    .into_sorted();
+                rank.fields[position] = collation.sort_key(&json_text(&value.to_json_text())).into_sorted();
                 rank.stored.push((position, value.clone()));
             }
         }
@@ -167,15 +169,11 @@ impl Ranking {
         let (Some(order), Some(first), Some(second)) = (self.order.first(), one.first(), other.first()) else {
             return false;
         };
-        let compared = match (first, second) {
-            // Sort keys and index entries truncate long strings at slightly different lengths.
-            (Found::Text(one), Found::Text(other)) => {
-                truncate_for_index_comparison(one).cmp(truncate_for_index_comparison(other))
-            }
-            // An array is indexed under its elements, not at its sort position.
-            (Found::Other, _) => return false,
-            (one, other) => one.order(other),
-        };
+        // An array is indexed under its elements, not at its sort position.
+        if *first == Found::Other {
+            return false;
+        }
+        let compared = encode::compare_in_index(first, second);
         match order.descending {
             true => compared.is_lt(),
             false => compared.is_gt(),

@@ -7,7 +7,7 @@ use foldhash::fast::RandomState;
 
 use super::accumulator::{Accumulator, PartialAggregate};
 use super::input::Input;
-use super::{MAX_RESULT_BYTES, Summary, text_len};
+use super::{MAX_RESULT_BYTES, Summary, heap_bytes};
 use crate::columns::Columns;
 use crate::{Condition, Error, Filter, Found, KvRow, Result, Value};
 
@@ -39,8 +39,8 @@ struct Group {
     accumulators: Box<[Accumulator]>,
 }
 
-/// A group as nodes send it to each other: its values, its count and its accumulators.
-type PartialGroup = (Vec<serde_json::Value>, u64, Vec<PartialAggregate>);
+/// A group as nodes send it to each other: its values as JSON text, its count and its accumulators.
+type PartialGroup = (Vec<String>, u64, Vec<PartialAggregate>);
 
 impl<'s> Groups<'s> {
     /// Creates an empty aggregation.
@@ -124,9 +124,10 @@ impl<'s> Groups<'s> {
         let position = self.find_or_create_group(grouped);
         let group = &mut self.groups[position];
         group.count += 1;
-        for (accumulator, value) in group.accumulators.iter_mut().zip(measured) {
+        let columns = &self.columns[grouped.len()..];
+        for ((accumulator, value), column) in group.accumulators.iter_mut().zip(measured).zip(columns) {
             self.bytes -= accumulator.heap_bytes();
-            accumulator.add(value);
+            accumulator.add(value).map_err(|_| mixed_types(column))?;
             self.bytes += accumulator.heap_bytes();
         }
         self.check_size()
@@ -175,7 +176,7 @@ impl<'s> Groups<'s> {
                 .collect(),
         };
         self.bytes += size_of_val(&*group.values) + size_of_val(&*group.accumulators);
-        self.bytes += group.values.iter().map(text_len).sum::<usize>();
+        self.bytes += group.values.iter().map(heap_bytes).sum::<usize>();
         self.bytes += group.accumulators.iter().map(Accumulator::heap_bytes).sum::<usize>();
         self.positions.insert(self.encoded[..].into(), self.groups.len());
         self.groups.push(group);
@@ -187,7 +188,7 @@ impl<'s> Groups<'s> {
         let groups = self.groups.iter().map(|group| -> PartialGroup {
             let accumulators = group.accumulators.iter().map(Accumulator::to_partial);
             (
-                group.values.iter().map(Into::into).collect(),
+                group.values.iter().map(Value::to_json_text).collect(),
                 group.count,
                 accumulators.collect(),
             )
@@ -203,13 +204,20 @@ impl<'s> Groups<'s> {
             if values.len() != self.summary.group.len() || values.len() + partials.len() != self.columns.len() {
                 return Err(malformed());
             }
-            let values = values.iter().map(Value::try_from).collect::<Result<Vec<_>>>()?;
+            let values = values
+                .iter()
+                .map(|json| Value::from_json(json))
+                .collect::<Result<Vec<_>>>()?;
             let position = self.find_or_create_group(&values.iter().map(Found::from).collect::<Vec<_>>());
             let group = &mut self.groups[position];
             group.count += count;
-            for (accumulator, partial) in group.accumulators.iter_mut().zip(&partials) {
+            let columns = &self.columns[values.len()..];
+            for ((accumulator, partial), column) in group.accumulators.iter_mut().zip(&partials).zip(columns) {
                 self.bytes -= accumulator.heap_bytes();
-                accumulator.merge(partial).ok_or_else(malformed)?;
+                accumulator
+                    .merge(partial)
+                    .ok_or_else(malformed)?
+                    .map_err(|_| mixed_types(column))?;
                 self.bytes += accumulator.heap_bytes();
             }
             self.check_size()?;
@@ -224,8 +232,8 @@ impl<'s> Groups<'s> {
             let by_key = values
                 .clone()
                 .map(|((one, other), column)| column.sort_key(one).order(&column.sort_key(other)));
-            // A number that does not fit its type can tie with a key.
-            let by_text = values.map(|((one, other), _)| Found::from(one).order(&other.into()));
+            // A number that does not fit its type can tie with a key, and so can two spellings of a time.
+            let by_text = values.map(|((one, other), _)| Found::from(one).order_by_bytes(&other.into()));
             by_key
                 .chain(by_text)
                 .find(|order| order.is_ne())
@@ -238,9 +246,7 @@ impl<'s> Groups<'s> {
                 .map(|(value, column)| column.to_json(value).into_owned())
                 .collect();
             columns.push(group.count.to_string());
-            for accumulator in &group.accumulators {
-                columns.push(accumulator.result_json()?);
-            }
+            columns.extend(group.accumulators.iter().map(Accumulator::result_json));
             text += &format!("{}[{}]", if index > 0 { "," } else { "" }, columns.join(","));
         }
         Ok(text + "]")
@@ -254,6 +260,18 @@ fn wrong_type(key: &[u8], column: &Input<'_>, needed: &str) -> Error {
         reason: format!(
             "row '{}' does not have a {needed} in field {}: rewrite the row, or query with skip_invalid",
             String::from_utf8_lossy(key),
+            column.field
+        ),
+    }
+}
+
+#[cold]
+fn mixed_types(column: &Input<'_>) -> Error {
+    Error::Invalid {
+        field: Some(column.field.to_string()),
+        reason: format!(
+            "field {} has values of several types, and so no minimum or maximum: declare its type with `weir kv columns`, or \
+             rewrite the rows",
             column.field
         ),
     }

@@ -2,11 +2,11 @@
 
 use std::borrow::Cow;
 
+use super::Measure;
 use super::typed::DecimalSum;
-use super::{Measure, to_json_text};
 use crate::columns::Columns;
 use crate::typed::{Collation, stored_value};
-use crate::{Column, FieldPath, Found, Value};
+use crate::{Column, FieldPath, Found, Number, Value};
 
 /// If `field` has a collation, its values are JSON text.
 #[derive(Debug)]
@@ -14,6 +14,7 @@ pub(super) struct Input<'s> {
     pub(super) field: FieldPath,
     missing: &'s Value,
     is_summed: bool,
+    is_grouped: bool,
 }
 
 impl<'s> Input<'s> {
@@ -22,7 +23,10 @@ impl<'s> Input<'s> {
             column.field.typed(columns),
             matches!(measure, Some(Measure::Sum | Measure::Avg)),
         );
-        let is_number = matches!(field.collation(), Some(Collation::Number | Collation::Decimal));
+        let is_number = matches!(
+            field.collation(),
+            Some(Collation::Number | Collation::Float | Collation::Decimal)
+        );
         Input {
             field: if is_summed && !is_number {
                 field.untyped()
@@ -31,6 +35,7 @@ impl<'s> Input<'s> {
             },
             missing: &column.missing,
             is_summed,
+            is_grouped: measure.is_none(),
         }
     }
 
@@ -47,27 +52,32 @@ impl<'s> Input<'s> {
                     *value = self.missing.into();
                 }
                 match value {
-                    Found::Null | Found::Number(_) => true,
+                    Found::Null => true,
+                    Found::Number(number) => !self.is_summed || is_summable(number),
                     Found::Bool(_) | Found::Text(_) => !self.is_summed,
                     Found::List(_) | Found::Other => false,
                 }
             }
         };
-        is_valid
-            .then_some(())
-            .ok_or(if self.is_summed { "number" } else { "scalar value" })
+        match self.field.collation() {
+            _ if is_valid => Ok(()),
+            _ if self.is_summed => Err("number"),
+            Some(_) if !self.is_grouped => Err("value of the declared type"),
+            _ => Err("scalar value"),
+        }
     }
 
     fn prepare_typed(&self, collation: Collation, value: &mut Found<'_>) -> bool {
         if matches!(value, Found::Null) && *self.missing != Value::Null {
-            *value = Found::Text(to_json_text(self.missing).into());
+            *value = Found::Text(self.missing.to_json_text().into());
         }
         match &*value {
-            Found::Text(json) if !self.is_summed => !json.starts_with('{'),
+            Found::Text(json) if self.is_grouped => !json.starts_with('{'),
+            Found::Text(_) if !self.is_summed => collation.key(value).is_some(),
             Found::Text(json) if collation == Collation::Decimal => DecimalSum::accepts(json),
             Found::Text(_) => {
                 *value = collation.key(value).unwrap_or(Found::Other);
-                matches!(value, Found::Number(number) if number.as_f64().is_finite())
+                matches!(value, Found::Number(number) if number.as_f64().is_finite() && is_summable(number))
             }
             other => *other == Found::Null,
         }
@@ -93,9 +103,15 @@ impl<'s> Input<'s> {
     pub(super) fn to_json<'v>(&self, value: &'v Value) -> Cow<'v, str> {
         match value {
             Value::Text(json) if self.field.collation().is_some() => json.into(),
-            _ => to_json_text(value).into(),
+            _ => value.to_json_text().into(),
         }
     }
+}
+
+/// An exponent can stand for more digits than a sum may have.
+#[inline]
+fn is_summable(number: &Number) -> bool {
+    !number.is_wide() || DecimalSum::accepts(&number.to_string())
 }
 
 #[inline]

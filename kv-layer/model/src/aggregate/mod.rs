@@ -24,7 +24,7 @@ const MAX_RESULT_BYTES: usize = 32 << 20;
 /// An aggregate function over a field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Measure {
-    /// The sum, which is exact for integers.
+    /// The exact sum.
     Sum,
     /// The arithmetic mean.
     Avg,
@@ -91,13 +91,10 @@ impl fmt::Display for Summary {
     }
 }
 
-fn to_json_text(value: &Value) -> String {
-    serde_json::Value::from(value).to_string()
-}
-
-fn text_len(value: &Value) -> usize {
+fn heap_bytes(value: &Value) -> usize {
     match value {
         Value::Text(text) => text.len(),
+        Value::Number(number) => number.heap_bytes(),
         _ => 0,
     }
 }

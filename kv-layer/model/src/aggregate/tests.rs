@@ -48,17 +48,49 @@ fn nulls_form_a_group_but_are_not_aggregated() {
 }
 
 #[test]
-fn float_sum_compensates_for_rounding() {
+fn a_field_with_mixed_types_has_no_maximum() {
+    let mut summary = Summary::default();
+    *summary.measured_mut(Measure::Max) = Column::parse("n").unwrap();
+    let rows = ["31", "100", "7", "\"44\""].map(|n| row(0, format!(r#"{{"n":{n}}}"#)));
+    let (mut whole, mut merged) = (Groups::new(&summary), Groups::new(&summary));
+    let on_own_node = |row| {
+        let mut part = Groups::new(&summary);
+        part.add(row)?;
+        merged.merge(&part.into_partial())
+    };
+    for result in [
+        rows.iter().try_for_each(|row| whole.add(row)),
+        rows.iter().try_for_each(on_own_node),
+    ] {
+        assert!(result.unwrap_err().to_string().contains("several types"));
+    }
+}
+
+#[test]
+fn wide_numbers_form_their_own_groups() {
+    let rows = ["20000000000000000001", "20000000000000000000"].map(|id| format!(r#"{{"n":{id}}}"#));
+    let groups: Vec<Vec<Box<serde_json::value::RawValue>>> =
+        serde_json::from_str(&aggregate("n", rows).unwrap()).unwrap();
+    assert_eq!(groups.len(), 2);
+    for column in [0, 2, 4, 5] {
+        assert_eq!(groups[1][column].get(), "20000000000000000001");
+    }
+}
+
+#[test]
+fn sums_of_fractions_are_exact() {
+    let rows = [r#"{"n":0.10}"#, r#"{"n":0.20}"#];
+    assert_eq!(aggregate("", rows).unwrap(), "[[2,0.3,0.15,0.1,0.2]]");
     let rows = [r#"{"n":1e100}"#, r#"{"n":0.5}"#, r#"{"n":-1e100}"#];
     assert!(aggregate("", rows).unwrap().starts_with("[[3,0.5,"));
 }
 
 #[test]
-fn rejects_wrong_types_overflow_and_oversized_results() {
+fn rejects_wrong_types_and_oversized_results() {
     let refused = |group, rows: Vec<String>| aggregate(group, rows).unwrap_err().to_string();
     assert!(refused("", vec![r#"{"n":"7"}"#.into()]).starts_with("row '0' does not have a number in field n"));
     assert!(refused("g", vec![r#"{"g":[1]}"#.into()]).starts_with("row '0' does not have a scalar value in field g"));
-    assert!(refused("", vec![r#"{"n":1e308}"#.into(); 2]).contains("overflows"));
+    assert!(refused("", vec![r#"{"n":1e99999}"#.into()]).contains("does not have a number"));
     let numbered = |count, width| {
         (0..count)
             .map(|g| format!(r#"{{"g":"{g:width$}"}}"#))
@@ -84,13 +116,20 @@ fn sample_is_uniform() {
 
 #[test]
 fn projection_keeps_only_selected_fields() {
-    let row = br#"{"a":{"b":1,"c":[2]},"d":123456789012345678901234567890,"e":3,"f":4}"#;
+    let row = br#"{"a":{"\udc00":1,"c":[2]},"d":123456789012345678901234567890,"e":3,"\ud800":4}"#;
     let fields = ["a.c", "d", "e.x", "nope"].map(|field| field.parse().unwrap());
     let cut = RawFields::of(row).unwrap().only(&fields);
     assert_eq!(cut, r#"{"a":{"c":[2]},"d":123456789012345678901234567890}"#);
 }
 
 proptest! {
+    #[test]
+    fn decimal_sums_are_exact(numbers in prop::collection::vec("-?(0|[1-9][0-9]{0,22})(\\.[0-9]{1,8})?(e-?[0-9])?", 1..9)) {
+        let answer = aggregate("", numbers.iter().map(|n| format!(r#"{{"n":{n}}}"#))).unwrap();
+        let decimal = |text: &str| text.parse::<crate::columns::BigDecimal>().unwrap();
+        prop_assert_eq!(decimal(answer.split(',').nth(1).unwrap()), numbers.iter().map(|n| decimal(n)).sum::<crate::columns::BigDecimal>());
+    }
+
     #[test]
     fn integer_sums_are_exact(signed: Vec<i64>, unsigned: Vec<u64>) {
         let numbers = signed.into_iter().map(i128::from).chain(unsigned.into_iter().map(i128::from));
@@ -139,7 +178,6 @@ proptest! {
 }
 
 proptest! {
-    /// Quarters are exact in floating point, so the order of additions does not matter.
     #[test]
     fn merging_partial_groups_equals_aggregating_all_rows(
         rows in prop::collection::vec((0..3_usize, 0..6_usize, prop::option::of(any::<i64>()), any::<bool>()), 0..60),
@@ -150,8 +188,8 @@ proptest! {
         }
         let (mut whole, mut parts) = (Groups::new(&summary), [(); 3].map(|()| Groups::new(&summary)));
         for (key, (part, group, number, is_whole)) in rows.into_iter().enumerate() {
-            let group = ["1", "1.0", "null", "\"1\"", "18446744073709551615", "0.1"][group];
-            let number = number.map(|n| if is_whole { n.to_string() } else { ((n % 1000) as f64 / 4.0).to_string() });
+            let group = ["1", "1.0", "null", "\"1\"", "18446744073709551617", "0.1"][group];
+            let number = number.map(|n| if is_whole { n.to_string() } else { ((n % 1000) as f64 / 7.0).to_string() });
             let row = row(key, format!(r#"{{"g":{group},"n":{}}}"#, number.as_deref().unwrap_or("null")));
             whole.add(&row).unwrap();
             parts[part].add(&row).unwrap();

@@ -11,7 +11,7 @@ use crate::typed::{Collation, PlainDecimal};
 const AVERAGE_DIGITS: i64 = 20;
 
 /// An exact sum of decimals.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub(super) struct DecimalSum {
     /// Part of the sum, times 10^`scale`. Adding to it allocates nothing.
     small: i128,
@@ -42,6 +42,11 @@ impl DecimalSum {
         self.small = rescale(self.small, self.scale)?.checked_add(rescale(addend, own_scale)?)?;
         self.scale = scale;
         Some(())
+    }
+
+    /// Adds `digits` × 10^-`scale` without counting a term.
+    pub(super) fn add_scaled(&mut self, digits: i128, scale: u32) {
+        self.large += BigDecimal::new(digits.into(), scale.into());
     }
 
     pub(super) fn merge(&mut self, total: &str, count: u64) -> Option<()> {
@@ -75,7 +80,7 @@ pub(super) struct Extreme {
     /// How a better value compares with the current one.
     wanted: Ordering,
     key: Found<'static>,
-    pub(super) json: Option<String>,
+    json: Option<String>,
 }
 
 impl Extreme {
@@ -86,6 +91,10 @@ impl Extreme {
             key: Found::Null,
             json: None,
         }
+    }
+
+    pub(super) fn json(&self) -> &str {
+        self.json.as_deref().unwrap_or("null")
     }
 
     /// Of equal values it keeps the least spelling, so that the result does not depend on the order of the rows.

@@ -5,7 +5,6 @@
 use std::fmt::{self, Write};
 
 use super::{Condition, ExtendedTest, FieldPath, Test, Value};
-use crate::typed::ExactLiterals;
 
 /// Precedence levels. A condition is parenthesized if its level is lower than its context requires.
 const OR_PRECEDENCE: u8 = 0;
@@ -17,8 +16,6 @@ impl fmt::Display for Condition {
         let mut writer = Writer {
             text: f,
             arguments: None,
-            literals: ExactLiterals::default(),
-            operands: 0,
         };
         writer.write_condition(self, OR_PRECEDENCE)
     }
@@ -32,8 +29,6 @@ impl Condition {
         let mut writer = Writer {
             text: &mut text,
             arguments: Some(&mut arguments),
-            literals: ExactLiterals::default(),
-            operands: 0,
         };
         // Writing to a String cannot fail.
         let _ = writer.write_condition(self, OR_PRECEDENCE);
@@ -45,10 +40,6 @@ struct Writer<'w> {
     text: &'w mut dyn Write,
     /// Collects the values as arguments. If `None`, they are written inline.
     arguments: Option<&'w mut Vec<serde_json::Value>>,
-    /// The current test's exact literals. They are always written inline, because an argument would be rounded.
-    literals: ExactLiterals,
-    /// How many operands of the current test were written.
-    operands: usize,
 }
 
 impl Writer<'_> {
@@ -94,7 +85,6 @@ impl Writer<'_> {
     }
 
     fn write_predicate(&mut self, field: &FieldPath, test: &Test, negated: bool) -> fmt::Result {
-        (self.literals, self.operands) = (field.literals.clone(), 0);
         let not = if negated { "not " } else { "" };
         // A leading `not` is valid for every test, but the infix forms are more idiomatic.
         match test {
@@ -131,7 +121,7 @@ impl Writer<'_> {
     }
 
     fn write_value_list(&mut self, values: &[Value]) -> fmt::Result {
-        if self.arguments.is_some() && self.literals.is_empty() {
+        if self.arguments.is_some() && !values.iter().any(is_wide) {
             return self.write_placeholder(values.iter().map(serde_json::Value::from).collect());
         }
         self.text.write_str("(")?;
@@ -145,11 +135,7 @@ impl Writer<'_> {
     }
 
     fn write_value(&mut self, value: &Value) -> fmt::Result {
-        self.operands += 1;
-        if let Some(digits) = self.literals.get(self.operands - 1, value) {
-            return self.text.write_str(digits);
-        }
-        if self.arguments.is_some() {
+        if self.arguments.is_some() && !is_wide(value) {
             return self.write_placeholder(value.into());
         }
         match value {
@@ -167,4 +153,9 @@ impl Writer<'_> {
         arguments.push(value);
         write!(self.text, "${}", arguments.len())
     }
+}
+
+/// Such a number is always written inline, because `serde_json` would round it as an argument.
+fn is_wide(value: &Value) -> bool {
+    matches!(value, Value::Number(number) if number.is_wide())
 }

@@ -6,9 +6,8 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use super::{FieldPath, Number, Value};
-use crate::encode::TEXT_SORTED;
 use crate::json::{FieldFinder, Scanner};
-use crate::{Result, json};
+use crate::{Result, instant, json};
 
 /// A field value extracted from a row.
 #[derive(Debug, Clone, PartialEq)]
@@ -34,13 +33,24 @@ impl Found<'_> {
     #[inline(always)]
     pub(crate) fn set(&mut self, value: Self) {
         let old = std::mem::replace(self, value);
-        if !matches!(old, Found::List(_) | Found::Text(Cow::Owned(_))) {
-            std::mem::forget(old);
+        match &old {
+            Found::List(_) | Found::Text(Cow::Owned(_)) => {}
+            Found::Number(number) if number.is_wide() => {}
+            _ => std::mem::forget(old),
         }
     }
 
     /// The sort order of values: null, false, true, numbers, strings, then arrays and objects, which all compare equal.
+    /// Two spellings of one time are a tie.
     pub fn order(&self, other: &Found<'_>) -> Ordering {
+        match (self, other) {
+            (Found::Text(one), Found::Text(other)) => instant::compare(one, other),
+            _ => self.order_by_bytes(other),
+        }
+    }
+
+    /// Like [`Found::order`], but compares all strings bytewise, so that scalars are a tie only if they are equal.
+    pub(crate) fn order_by_bytes(&self, other: &Found<'_>) -> Ordering {
         match (self, other) {
             (Found::Bool(one), Found::Bool(other)) => one.cmp(other),
             (Found::Number(one), Found::Number(other)) => one.cmp(other),
@@ -49,13 +59,13 @@ impl Found<'_> {
         }
     }
 
-    /// Converts the value to an owned sort key. Strings are truncated to [`TEXT_SORTED`] bytes.
+    /// Converts the value to an owned sort key.
     pub fn into_sorted(self) -> Found<'static> {
         match self {
             Found::Null => Found::Null,
             Found::Bool(bool) => Found::Bool(bool),
             Found::Number(number) => Found::Number(number),
-            Found::Text(text) => Found::Text(text[..text.floor_char_boundary(TEXT_SORTED)].to_owned().into()),
+            Found::Text(text) => Found::Text(text.into_owned().into()),
             // Arrays and objects all sort as equal.
             Found::List(_) | Found::Other => Found::Other,
         }
@@ -70,6 +80,18 @@ impl Found<'_> {
             Found::Text(text) => text.as_ref().into(),
             Found::List(elements) => elements.iter().map(Found::to_json).collect(),
             Found::Other => serde_json::json!({}),
+        }
+    }
+
+    /// Like [`Found::to_json`], with all digits of numbers.
+    pub(crate) fn to_json_text(&self) -> String {
+        match self {
+            Found::Number(number) => number.to_string(),
+            Found::List(elements) => format!(
+                "[{}]",
+                Vec::from_iter(elements.iter().map(Found::to_json_text)).join(",")
+            ),
+            other => other.to_json().to_string(),
         }
     }
 
@@ -88,7 +110,7 @@ impl Found<'_> {
         comparable.then(|| self.order(other))
     }
 
-    fn type_rank(&self) -> u8 {
+    pub(crate) fn type_rank(&self) -> u8 {
         match self {
             Found::Null => 0,
             Found::Bool(_) => 1,
@@ -104,7 +126,7 @@ impl<'v> From<&'v Value> for Found<'v> {
         match value {
             Value::Null => Found::Null,
             Value::Bool(bool) => Found::Bool(*bool),
-            Value::Number(number) => Found::Number(*number),
+            Value::Number(number) => Found::Number(number.clone()),
             Value::Text(text) => Found::Text(Cow::Borrowed(text)),
         }
     }

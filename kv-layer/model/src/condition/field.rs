@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use super::Lexer;
-use crate::typed::{Collation, ExactLiterals};
+use crate::typed::Collation;
 use crate::{Error, Result};
 
 /// Maximum number of names in a parsed path.
@@ -23,7 +23,6 @@ pub struct FieldPath {
     lists: Vec<usize>,
     /// Set if the path is bound to a declared column.
     collation: Option<Collation>,
-    pub(crate) literals: ExactLiterals,
 }
 
 impl FieldPath {
@@ -33,7 +32,6 @@ impl FieldPath {
             names: vec![name.into()],
             lists: Vec::new(),
             collation: None,
-            literals: ExactLiterals::default(),
         }
     }
 

@@ -2,9 +2,9 @@
 
 use std::cmp::Ordering;
 
-use super::{Condition, FieldPath, Found, Picker, Test, Value};
-use crate::Result;
+use super::{Condition, ExtendedTest, FieldPath, Found, Picker, Test, Value};
 use crate::typed::TypedTest;
+use crate::{Result, instant};
 
 /// A condition compiled for evaluation on many rows.
 #[derive(Debug, Clone)]
@@ -83,7 +83,7 @@ fn compile(condition: &Condition, fields: &[&FieldPath]) -> CompiledCondition {
             if let Some(typed) = TypedTest::new(field, test) {
                 return CompiledCondition::Typed(slot, Box::new(typed));
             }
-            let test = with_sorted_values(test.clone());
+            let test = prepare_operands(test.clone());
             match field.has_lists() && !test.is_full_text() {
                 true => CompiledCondition::AnyElement(slot, test),
                 false => CompiledCondition::Test(slot, test),
@@ -111,11 +111,26 @@ impl CompiledCondition {
     }
 }
 
-pub(crate) fn with_sorted_values(mut test: Test) -> Test {
-    if let Test::OneOf(values) = &mut test {
-        values.sort_by(|one, other| Found::from(one).order(&Found::from(other)));
+/// Sorts the values of `in`, and converts bounds that are times to UTC once instead of for each row.
+pub(crate) fn prepare_operands(test: Test) -> Test {
+    let bound = |value: &Value| match value {
+        Value::Text(text) => Value::Text(instant::sort_text(text).into_owned()),
+        other => other.clone(),
+    };
+    match test {
+        Test::OneOf(mut values) => {
+            values.sort_by(|one, other| Found::from(one).order_by_bytes(&Found::from(other)));
+            Test::OneOf(values)
+        }
+        Test::Lt(value) => Test::Lt(bound(&value)),
+        Test::Lte(value) => Test::Lte(bound(&value)),
+        Test::Gt(value) => Test::Gt(bound(&value)),
+        Test::Gte(value) => Test::Gte(bound(&value)),
+        test => match test.extended() {
+            Some(ExtendedTest::Between(low, high)) => ExtendedTest::Between(bound(low), bound(high)).into(),
+            _ => test,
+        },
     }
-    test
 }
 
 /// Whether a field passes a test. The values of `OneOf` are sorted.
@@ -131,7 +146,9 @@ pub(crate) fn satisfies_predicate(test: &Test, found: &Found<'_>) -> bool {
         Test::Lte(value) => compared(value).is_some_and(Ordering::is_le),
         Test::Gt(value) => compared(value).is_some_and(Ordering::is_gt),
         Test::Gte(value) => compared(value).is_some_and(Ordering::is_ge),
-        Test::OneOf(values) => values.binary_search_by(|value| Found::from(value).order(found)).is_ok(),
+        Test::OneOf(values) => values
+            .binary_search_by(|value| Found::from(value).order_by_bytes(found))
+            .is_ok(),
         Test::IsNull => *found == Found::Null,
         Test::StartsWith(prefix) => matches!(found, Found::Text(text) if text.starts_with(prefix.as_str())),
         Test::Contains(part) => match found {
@@ -147,7 +164,13 @@ pub(crate) fn satisfies_predicate(test: &Test, found: &Found<'_>) -> bool {
     }
 }
 
-/// `value` is always a scalar, so a tie in the sort order means equality.
+#[inline]
 fn equal(found: &Found<'_>, value: &Value) -> bool {
-    found.order(&value.into()).is_eq()
+    match (found, value) {
+        (Found::Null, Value::Null) => true,
+        (Found::Bool(one), Value::Bool(other)) => one == other,
+        (Found::Number(one), Value::Number(other)) => one == other,
+        (Found::Text(one), Value::Text(other)) => one == other,
+        _ => false,
+    }
 }

@@ -28,7 +28,7 @@ impl<'t> Lexer<'t> {
         Ok(Lexer { text, pos: 0, kind })
     }
 
-    pub(super) fn rest(&mut self) -> &'t str {
+    fn rest(&mut self) -> &'t str {
         let rest = self.text[self.pos..].trim_start();
         self.pos = self.text.len() - rest.len();
         rest

@@ -8,10 +8,12 @@
 //!   them.
 //! - `<`, `<=`, `>` and `>=` compare only two numbers, two strings or two booleans. With `null` or mismatched types
 //!   they are false, just as they match no row in SQL.
+//! - Numbers compare exactly. Strings compare bytewise, except that ranges compare ISO 8601 times as instants.
 //! - `not` matches exactly the rows that its operand does not match.
 //! - A test on a path with `[]`, such as `items[].sku`, is true if any element passes it. `matches` treats all elements
 //!   as one text.
 
+mod decimal;
 mod display;
 mod extended;
 mod extract;
@@ -35,7 +37,7 @@ pub use extract::{Found, Picker};
 pub(crate) use extract::{json_text, parse_value};
 pub use field::FieldPath;
 pub use filter::Filter;
-pub(crate) use filter::{satisfies_predicate, with_sorted_values};
+pub(crate) use filter::{prepare_operands, satisfies_predicate};
 pub(crate) use lexer::Lexer;
 pub use number::Number;
 pub use pattern::Pattern;

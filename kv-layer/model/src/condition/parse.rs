@@ -18,14 +18,13 @@ use std::str::FromStr;
 
 use super::{Condition, ExtendedTest, Lexer, Pattern, Test, Value};
 use crate::full_text::{MAX_MATCH_CLAUSES, MAX_SEARCH_BYTES};
-use crate::typed::ExactLiterals;
-use crate::{Error, Result, Words};
+use crate::{Error, Result, Words, json};
 
 /// Maximum nesting of parentheses and `not`. Also bounds stack use.
 const MAX_DEPTH: usize = 100;
 /// Maximum number of values in a condition.
 const MAX_VALUES: usize = 10_000;
-/// Maximum total size of string arguments, counted once per reference.
+/// Maximum total size of the arguments, counted once per reference.
 const MAX_ARGUMENT_BYTES: usize = 32 << 20;
 /// Maximum total size of `like` patterns. Matching can take pattern × text steps.
 const MAX_PATTERN_BYTES: usize = 8 << 10;
@@ -38,6 +37,11 @@ impl Condition {
     ///
     /// The limits are 64 KiB of text, 10,000 values and 100 nesting levels.
     pub fn parse(text: &str, arguments: &[serde_json::Value]) -> Result<Self> {
+        Self::parse_with_json(text, &Vec::from_iter(arguments.iter().map(ToString::to_string)))
+    }
+
+    /// Like [`Condition::parse`], with each argument as the text of a valid JSON value, so that numbers keep all digits.
+    pub fn parse_with_json(text: &str, arguments: &[String]) -> Result<Self> {
         let mut parser = Parser {
             lexer: Lexer::new(text, "condition")?,
             arguments,
@@ -47,8 +51,6 @@ impl Condition {
             search_bytes: 0,
             argument_bytes: 0,
             pattern_bytes: 0,
-            first_operand: 0,
-            literals: ExactLiterals::default(),
         };
         if parser.lexer.at_end() {
             return Ok(Condition::All);
@@ -69,7 +71,7 @@ impl FromStr for Condition {
 
 struct Parser<'t> {
     lexer: Lexer<'t>,
-    arguments: &'t [serde_json::Value],
+    arguments: &'t [String],
     /// Open brackets and `not`s.
     depth: usize,
     values: usize,
@@ -78,9 +80,6 @@ struct Parser<'t> {
     search_bytes: usize,
     argument_bytes: usize,
     pattern_bytes: usize,
-    /// The number of values before the current test.
-    first_operand: usize,
-    literals: ExactLiterals,
 }
 
 impl<'t> Parser<'t> {
@@ -128,10 +127,8 @@ impl<'t> Parser<'t> {
         if self.lexer.consume_keyword("or") {
             return Ok(Condition::Or(self.parse_prefix_operands()?));
         }
-        let mut field = self.lexer.parse_field_with_lists()?;
-        self.first_operand = self.values;
+        let field = self.lexer.parse_field_with_lists()?;
         let (test, negated) = self.parse_predicate()?;
-        field.literals = std::mem::take(&mut self.literals);
         let condition = Condition::Test { field, test };
         Ok(if negated { !condition } else { condition })
     }
@@ -217,7 +214,7 @@ impl<'t> Parser<'t> {
 
     fn parse_value_list(&mut self) -> Result<Vec<Value>> {
         if let Some(number) = self.lexer.parse_placeholder()? {
-            let serde_json::Value::Array(list) = self.argument(number)? else {
+            let Some(list) = json::elements(self.argument(number)?) else {
                 bail!("argument ${number} must be an array, because it follows 'in'");
             };
             return list.iter().map(|value| self.bind_argument(number, value)).collect();
@@ -242,14 +239,11 @@ impl<'t> Parser<'t> {
             let value = self.argument(number)?;
             return self.bind_argument(number, value);
         }
-        let input = self.lexer.rest();
         let value = match self.lexer.parse_literal()? {
             Some(value) => value,
             None if self.lexer.consume_keyword("null") => Value::Null,
             None => return Err(self.lexer.syntax_error(EXPECTED_VALUE)),
         };
-        let literal = input[..input.len() - self.lexer.rest().len()].trim_end();
-        self.literals.add(self.values - self.first_operand, literal, &value);
         self.count_value()?;
         Ok(value)
     }
@@ -291,8 +285,8 @@ impl<'t> Parser<'t> {
         Ok(Words::new(&text))
     }
 
-    fn argument(&self, number: usize) -> Result<&'t serde_json::Value> {
-        self.arguments.get(number - 1).ok_or_else(|| {
+    fn argument(&self, number: usize) -> Result<&'t str> {
+        self.arguments.get(number - 1).map(|json| json.trim()).ok_or_else(|| {
             let given = self.arguments.len();
             Error::invalid(format!(
                 "the condition refers to ${number}, but the argument count is {given}"
@@ -301,13 +295,13 @@ impl<'t> Parser<'t> {
     }
 
     /// Converts an argument, or an element of an array argument, and counts it against the limits.
-    fn bind_argument(&mut self, number: usize, value: &serde_json::Value) -> Result<Value> {
+    fn bind_argument(&mut self, number: usize, json: &str) -> Result<Value> {
         self.count_value()?;
-        self.argument_bytes += value.as_str().map_or(0, str::len);
+        self.argument_bytes += json.trim_matches('"').len();
         if self.argument_bytes > MAX_ARGUMENT_BYTES {
             bail!("the arguments exceed {MAX_ARGUMENT_BYTES} bytes, counting each once per reference in the condition");
         }
-        Value::try_from(value).map_err(|error| Error::invalid(format!("argument ${number}: {error}")))
+        Value::from_json(json).map_err(|error| Error::invalid(format!("argument ${number}: {error}")))
     }
 
     fn count_value(&mut self) -> Result<()> {

@@ -25,12 +25,17 @@ impl Value {
     pub fn of(value: &(impl Serialize + ?Sized)) -> Result<Self> {
         let to_error = |error| Error::invalid(format!("cannot serialize the value for a comparison: {error}"));
         let text = serde_json::to_string(value).map_err(to_error)?;
-        if exceeds_64_bits(&text) {
-            bail!(
-                "{text} does not fit in 64 bits, and larger numbers are compared by only about 16 digits: store it as a string"
-            );
-        }
-        Value::try_from_scalar(parse_value(&text)).map_err(not_a_scalar)
+        Value::from_json(&text)
+    }
+
+    /// Reads one valid JSON value. Rejects arrays and objects.
+    pub(crate) fn from_json(json: &str) -> Result<Self> {
+        Value::try_from_scalar(parse_value(json)).map_err(not_a_scalar)
+    }
+
+    /// The value as JSON text, with all digits of a number. Equal values have equal text.
+    pub fn to_json_text(&self) -> String {
+        Found::from(self).to_json_text()
     }
 
     /// Converts a scalar. For any other value, the error names its type: "an array" or "an object".
@@ -44,15 +49,6 @@ impl Value {
             Found::Other => Err("an object"),
         }
     }
-}
-
-/// Whether `text` is an integer that fits neither `i64` nor `u64`.
-fn exceeds_64_bits(text: &str) -> bool {
-    let digits = text.strip_prefix('-').unwrap_or(text);
-    !digits.is_empty()
-        && digits.bytes().all(|byte| byte.is_ascii_digit())
-        && text.parse::<i64>().is_err()
-        && text.parse::<u64>().is_err()
 }
 
 /// Rejects arrays and objects.
@@ -80,6 +76,7 @@ fn not_a_scalar(what: &str) -> Error {
     ))
 }
 
+/// Rounds a number that is neither a 64-bit integer nor a double. [`Value::to_json_text`] does not.
 impl From<&Value> for serde_json::Value {
     fn from(value: &Value) -> Self {
         Found::from(value).to_json()
@@ -138,7 +135,7 @@ mod tests {
             (Ok(Value::Null), Ok(Value::Null), Ok(Value::from("x")),)
         );
         assert_eq!(Value::of(&u64::MAX), Ok(Value::from(u64::MAX)));
-        assert!(Value::of(&(u128::from(u64::MAX) + 1)).is_err() && Value::of(&i128::MIN).is_err());
+        assert_eq!(Value::of(&i128::MIN).unwrap().to_json_text(), i128::MIN.to_string());
         assert!(Value::of(&[1]).is_err() && Value::of(&json!({})).is_err());
     }
 

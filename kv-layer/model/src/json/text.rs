@@ -47,6 +47,14 @@ impl<'a> Text<'a> {
         Some(self.unescaped(buffer)).filter(|bytes| self.is_plain || is_utf_8(bytes))
     }
 
+    /// Like [`Text::unescaped`], but allocates if the string has escapes.
+    pub fn to_bytes(self) -> Cow<'a, [u8]> {
+        match self.is_plain {
+            true => Cow::Borrowed(self.raw),
+            false => Cow::Owned(self.unescaped(&mut Vec::new()).to_vec()),
+        }
+    }
+
     /// Like [`Text::read`], but allocates if the string has escapes.
     pub fn to_str(self) -> Option<Cow<'a, str>> {
         if self.is_plain {

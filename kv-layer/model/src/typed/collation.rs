@@ -4,7 +4,6 @@
 
 use std::fmt;
 
-use super::comparison::loses_digits;
 use crate::columns::{Datum, Scalar};
 use crate::condition::parse_value;
 use crate::{Found, Number, json};
@@ -20,6 +19,7 @@ const EXPONENT_BIAS: usize = 50_000;
 pub(crate) enum Collation {
     Boolean,
     Number,
+    Float,
     Decimal,
     Uuid,
     Date,
@@ -33,7 +33,8 @@ impl Collation {
     pub(super) fn of(scalar: Scalar) -> Option<Self> {
         Some(match scalar {
             Scalar::Boolean => Collation::Boolean,
-            Scalar::SmallInt | Scalar::Integer | Scalar::BigInt | Scalar::Real | Scalar::Double => Collation::Number,
+            Scalar::SmallInt | Scalar::Integer | Scalar::BigInt => Collation::Number,
+            Scalar::Real | Scalar::Double => Collation::Float,
             Scalar::Numeric(_) => Collation::Decimal,
             Scalar::Uuid => Collation::Uuid,
             Scalar::Date => Collation::Date,
@@ -70,22 +71,6 @@ impl Collation {
         })
     }
 
-    /// What a cursor holds for a picked field: the stored value, so that the cursor needs no declaration to be read.
-    pub(crate) fn cursor_value(self, picked: &Found<'_>) -> Found<'static> {
-        let fits = || self.key(picked).is_some();
-        match (picked, stored_value(picked)) {
-            (Found::Text(json), Found::Number(number))
-                if self == Collation::Decimal && loses_digits(json, number) && fits() =>
-            {
-                Found::Text(json.to_string().into())
-            }
-            (_, Found::Text(text)) if text.len() <= crate::encode::TEXT_SORTED || fits() => {
-                Found::Text(text.into_owned().into())
-            }
-            (_, value) => value.into_sorted(),
-        }
-    }
-
     pub(super) fn key_of_json(self, json: &str) -> Option<Found<'static>> {
         let is_string = json.starts_with('"');
         let scalar = match self {
@@ -94,6 +79,7 @@ impl Collation {
                 Some(number) => return Some(Found::Number(number)),
                 None => Scalar::Double,
             },
+            Collation::Float => Scalar::Double,
             Collation::Decimal => match PlainDecimal::of_json(json) {
                 Some(decimal) => return Some(decimal.key()),
                 None => Scalar::Numeric(None),
@@ -109,7 +95,7 @@ impl Collation {
         };
         // An operand cannot tell 1.0 from 1, so neither may a key.
         if !is_string
-            && self != Collation::Decimal
+            && !matches!(self, Collation::Float | Collation::Decimal)
             && json.contains(['.', 'e', 'E'])
             && let Some(number) = Number::parse(json)
         {
@@ -126,7 +112,7 @@ impl Collation {
     pub(super) fn key_of_datum(self, datum: Datum<'_>) -> Option<Found<'static>> {
         Some(match datum {
             Datum::Bool(bool) => Found::Bool(bool),
-            Datum::Float(float) if self == Collation::Number => Found::Number(Number::sort_key_of(float)),
+            Datum::Float(float) if self != Collation::Decimal => Found::Number(Number::sort_key_of(float)),
             Datum::Float(float) if float.is_nan() => Found::Text("r".into()),
             Datum::Float(float) => Found::Text(if float < 0.0 { "m" } else { "q" }.into()),
             Datum::Decimal(decimal) => PlainDecimal::split(&decimal.to_plain_string()).key(),
@@ -151,6 +137,7 @@ impl fmt::Display for Collation {
         f.write_str(match self {
             Collation::Boolean => "boolean",
             Collation::Number => "number",
+            Collation::Float => "float",
             Collation::Decimal => "decimal",
             Collation::Uuid => "uuid",
             Collation::Date => "date",

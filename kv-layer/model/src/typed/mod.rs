@@ -7,12 +7,11 @@
 mod collation;
 mod comparison;
 mod primary_key;
-mod rounded;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use collation::{Collation, PlainDecimal, stored_value};
-pub(crate) use comparison::{ExactLiterals, TypedTest};
+pub(crate) use comparison::TypedTest;
 
 use crate::columns::{Columns, Scalar};
 use crate::{Condition, FieldPath, Find, Test};
@@ -34,7 +33,7 @@ impl Columns {
             }
             !matches!(
                 Collation::of(column.ty.scalar),
-                None | Some(Collation::Boolean | Collation::Number | Collation::Uuid)
+                None | Some(Collation::Boolean | Collation::Number | Collation::Float | Collation::Uuid)
             )
         });
         (!kept.is_empty()).then_some(kept)

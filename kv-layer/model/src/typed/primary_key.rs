@@ -26,7 +26,7 @@ impl Index {
         let mut keys = vec![Vec::new()];
         for field in self.fields() {
             let of_field = tests.iter().filter(|(tested, ..)| *tested == field);
-            let choices = of_field.filter_map(|(_, test, _)| match &**test {
+            let choices = of_field.filter_map(|(_, test)| match &**test {
                 Test::Eq(value) => Some(std::slice::from_ref(value)),
                 Test::OneOf(values) => Some(&values[..]),
                 _ => None,
@@ -58,9 +58,9 @@ impl Index {
         let (mut begin, mut keys) = (Vec::new(), Vec::new());
         for (field, value) in self.fields().iter().zip(values) {
             let key = match (field.collation(), value) {
-                (_, Value::Null) | (Some(Collation::Decimal), Value::Number(_)) => return None,
+                (_, Value::Null) => return None,
                 (None, _) | (Some(Collation::Number), Value::Number(_)) => Found::from(value),
-                (Some(collation), _) => collation.key_of_json(&serde_json::Value::from(value).to_string())?,
+                (Some(collation), _) => collation.key_of_json(&value.to_json_text())?,
             };
             encode::append(&key, &mut begin);
             keys.extend(self.is_primary_key().then_some(key));

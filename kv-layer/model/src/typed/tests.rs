@@ -16,9 +16,35 @@ const LADDERS: &[(&str, &[&str])] = &[
             "'10'",
             "9007199254740992",
             "9007199254740993|'9007199254740993'",
+            "20000000000000000000",
+            "20000000000000000001",
         ],
     ),
-    ("float8", &["'-Infinity'", "0|'-0'", "0.5|'.5'", "'Infinity'", "'NaN'"]),
+    // Compared as without a declaration.
+    (
+        "text",
+        &[
+            "-1e400",
+            "0.09999999999999999999",
+            "0.1|1e-1",
+            "20000000000000000000|2e19",
+            "20000000000000000001",
+            "'2026-03-01T12:30:00+01:00'",
+            "'2026-03-01 12:00'",
+            "'2026-03-01T12:00:00.5Z'",
+        ],
+    ),
+    (
+        "float8",
+        &[
+            "'-Infinity'",
+            "0|'-0'",
+            "0.1|0.10000000000000001",
+            "0.5|'.5'",
+            "'Infinity'",
+            "'NaN'",
+        ],
+    ),
     (
         "numeric",
         &[
@@ -77,14 +103,10 @@ fn row(literal: &str) -> String {
     format!("{{\"a\":{}}}", literal.replace('\'', "\""))
 }
 
-fn holds(ty: &str, literal: &str, condition: &str) -> bool {
-    holds_with(ty, literal, condition, &[])
-}
-
 /// Evaluates a condition as another node receives it, and asserts that no index would lose the row.
-fn holds_with(ty: &str, literal: &str, condition: &str, arguments: &[serde_json::Value]) -> bool {
+fn holds(ty: &str, literal: &str, condition: &str) -> bool {
     let (columns, row): (Columns, _) = (format!("a {ty} primary key").parse().unwrap(), row(literal));
-    let (text, arguments) = Condition::parse(condition, arguments).unwrap().with_arguments();
+    let (text, arguments) = Condition::parse(condition, &[]).unwrap().with_arguments();
     let typed = Condition::parse(&text, &arguments).unwrap().typed(&columns);
     let holds = typed.holds(row.as_bytes()).unwrap();
     assert_eq!(crate::Filter::new(&typed).matches_valid_json(row.as_bytes()), Ok(holds));
@@ -140,50 +162,6 @@ fn conditions_orders_and_cursors_compare_by_value() {
             let compared = ranking.compare(&rank(one), &ranking.rank_of(&cursor).unwrap());
             assert_eq!(compared, i32::cmp(&i, &j), "{ty} {one} {other}");
         }
-    }
-}
-
-#[test]
-fn a_double_equals_the_decimals_that_round_to_it() {
-    let decimals = [
-        "-0.33333333333333333333",
-        "0.09999999999999999999",
-        "0.1",
-        "0.10000000000000000001",
-        "0.10000000000000002",
-        "12345678901234567.89",
-        "123456789012345678901234567890",
-        "5e-324",
-        "1.7976931348623157e308",
-    ];
-    for (stored, given) in decimals.into_iter().flat_map(|one| decimals.map(|other| (one, other))) {
-        let arguments = [given.parse::<f64>().unwrap().into(), 0.1.into()];
-        for condition in [
-            "a = $1",
-            "a < $1",
-            "a <= $1",
-            "a > $1",
-            "a >= $1",
-            "a in ($1, null, $2)",
-            "a between $2 and $1",
-        ] {
-            let undeclared = holds_with("text", stored, condition, &arguments);
-            for literal in [stored.to_owned(), format!("'{stored}'")] {
-                assert_eq!(
-                    holds_with("numeric", &literal, condition, &arguments),
-                    undeclared,
-                    "{literal}: {condition} with {given}"
-                );
-            }
-        }
-        assert!(holds_with("numeric", given, "a = $1", &arguments));
-        assert!(holds_with("numeric", "null", "a in ($1, null)", &arguments));
-        assert!(holds_with(
-            "numeric[]",
-            &format!("[{given},0.1]"),
-            "a has $1 and a has $2",
-            &arguments
-        ));
     }
 }
 
@@ -248,6 +226,7 @@ fn aggregates_are_exact_and_return_values_as_stored() {
     assert_eq!(all("numeric", &["null"]).unwrap(), "[[1,0,null,null,null]]");
     assert_eq!(all("bigint", &["'9'", "10"]).unwrap(), "[[2,19,9.5,'9',10]]");
     assert!(all("numeric", &["'NaN'"]).is_err() && all("float8", &["'NaN'"]).is_err());
+    assert!(summarize("bigint", false, &[Measure::Max], &["1", "'n/a'"]).is_err());
     let times = ["'1970-01-01T01:00+01'", "0", "'soon'", "-5", "null"];
     assert_eq!(
         summarize("timestamptz", true, &[], &times).unwrap(),

@@ -153,7 +153,7 @@ impl Mapper {
                 return Err(not_a_number(&measure.field));
             }
             let number = |found: &Found<'_>| match found {
-                Found::Number(number) => Some(*number),
+                Found::Number(number) => Some(number.clone()),
                 _ => None,
             };
             AggregateInput::encode(window_end_ms, amounts.iter().map(number), &mut inputs);

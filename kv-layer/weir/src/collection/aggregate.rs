@@ -20,7 +20,7 @@ pub struct Grouped<T> {
 }
 
 impl<T: Row> Query<T> {
-    /// Sums a field. Integers are added exactly. Fails if the sum does not fit into `N`.
+    /// Sums a field exactly. Fails if the sum does not fit into `N`.
     pub fn sum<N, V>(self, field: impl FnOnce(&T::Handles<T>) -> Field<T, V>) -> Answer<N>
     where
         N: DeserializeOwned + Send + 'static,

@@ -112,7 +112,7 @@ impl<T: Row> Query<T> {
     /// For each value, fetches the rows whose `column` equals it.
     async fn fetch_by_values(self, column: &Column, values: &[Value]) -> Result<Vec<Vec<T>>> {
         let limit = self.find.clone()?.limit.unwrap_or(usize::MAX);
-        let texts: Vec<_> = values.iter().map(canonical_json).collect();
+        let texts: Vec<_> = values.iter().map(Value::to_json_text).collect();
         let mut found: HashMap<&str, Vec<T>> = texts.iter().map(|text| (text.as_str(), Vec::new())).collect();
         let (mut begin, mut bytes) = (0, 0);
         for (last, text) in texts.iter().enumerate() {
@@ -126,7 +126,7 @@ impl<T: Row> Query<T> {
                 .await?;
             for row in page.rows {
                 let value = value_at(&stored::to_json(&row)?, &column.field)?;
-                let value = canonical_json(value.as_ref().unwrap_or(&column.missing));
+                let value = Value::to_json_text(value.as_ref().unwrap_or(&column.missing));
                 if let Some(rows) = found.get_mut(value.as_str()).filter(|rows| rows.len() < limit) {
                     rows.push(row);
                 }
@@ -207,9 +207,4 @@ fn foreign_key<T: Row>(row: &T, columns: &[Column]) -> Result<Option<Vec<u8>>> {
 
 fn value_at(row: &[u8], field: &FieldPath) -> Result<Option<Value>> {
     RawFields::of(row)?.at(field).map(Value::of).transpose()
-}
-
-/// Equal values have equal text, so it can be used as a map key.
-fn canonical_json(value: &Value) -> String {
-    serde_json::Value::from(value).to_string()
 }

@@ -85,7 +85,7 @@ impl<T: Row, O: DeserializeOwned> Shape for Projection<T, O> {
             let values = columns.map(|(column, is_list)| match fields.at(&column.field) {
                 Some(value) => Cow::Borrowed(value.get()),
                 None if *is_list => Cow::Borrowed(missing_list),
-                None => Cow::Owned(serde_json::Value::from(&column.missing).to_string()),
+                None => Cow::Owned(column.missing.to_json_text()),
             });
             self.selection.decode(&values.collect::<Vec<_>>())
         };

@@ -47,6 +47,7 @@ pub(super) fn query_params(find: &Find, extra: &[(&str, Value)]) -> Result<Map<S
         ("prefix", prefix, !find.prefix.is_empty()),
         ("key", json!(find.in_key.to_string()), !find.in_key.paths().is_empty()),
         ("scan", json!(true), find.scan),
+        ("skip_invalid", json!(true), find.skip_invalid),
     ];
     let base = base.into_iter().filter(|(.., is_set)| *is_set);
     let base = base.map(|(name, value, _)| (name.to_owned(), value));

@@ -191,13 +191,11 @@ pub(crate) async fn rejects_rows_that_cannot_be_deserialized(db: Weir) {
     notes.put(&note).await.unwrap();
     assert!(notes.update(1, |note| note.weight = f64::INFINITY).await.is_err());
     assert_eq!(notes.get(1).await, Ok(Some(note)));
-    // Operands that cannot be stored (NaN) or compared exactly (128 bits) are rejected.
-    for search in [
-        notes.find(|n| n.weight.eq(f64::NAN)),
-        notes.find(|n| n.at.lt(u128::MAX)),
-    ] {
-        assert!(matches!(search.await, Err(Error::Invalid { field: Some(_), .. })));
-    }
+    let not_a_number = notes.find(|n| n.weight.eq(f64::NAN)).await;
+    assert!(matches!(not_a_number, Err(Error::Invalid { field: Some(_), .. })));
+    notes.update(1, |note| note.at = u128::MAX - 1).await.unwrap();
+    assert_eq!(notes.find(|n| n.at.lt(u128::MAX)).count().await, Ok(1));
+    assert_eq!(notes.find(|n| n.at.eq(u128::MAX)).count().await, Ok(0));
 }
 
 pub(crate) async fn update_preserves_unknown_fields(db: Weir) {

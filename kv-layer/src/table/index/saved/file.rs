@@ -18,7 +18,7 @@ use table_structures::{Blocks, MAX_CHUNK_OVERSHOOT_BYTES};
 use crate::store::{LastBatch, checksum, unavailable};
 use crate::table::Table;
 
-const MAGIC: &[u8; 8] = b"weirent2";
+const MAGIC: &[u8; 8] = b"weirent3";
 const CHECKPOINT_LEN: usize = 16 + 8 + LastBatch::LEN;
 const FOOTER_LEN: usize = CHECKPOINT_LEN + 8 + 8 + MAGIC.len();
 const CHUNK_HEADER_LEN: usize = 4 + 8;
