@@ -18,14 +18,14 @@ def cluster() -> str:
     call("kv", "restore", "kept", "spread-again")
     expected = rows("spread")
     same(rows("spread-again"), expected)
-    has(said("iceberg", "append", "spread", "lake"), "appended 202 records")
+    has(said("iceberg", "append", "spread", "lake", "--accept-misfits"), "appended 202 records")
     make("spread-back", partitions=2)
     os.kill(int(os.environ["WEIR_COMPAT_NODES"].split(",")[0]), signal.SIGKILL)
     call("kv", "export", "spread", "spread.parquet")
     call("kv", "import", "spread-back", "spread.parquet")
     same(rows("spread-back"), expected)
     produce("spread", {"k2": {"number": "two"}})
-    has(said("iceberg", "append", "spread", "lake"), "appended 1 record ")
+    has(said("iceberg", "append", "spread", "lake", "--accept-misfits"), "appended 1 record ")
     same(call("shell", given="SIZE spread-back\nLIST").stdout, b"199\nspread\nspread-again\nspread-back\n")
     return "6 partitions, with three nodes and with two"
 

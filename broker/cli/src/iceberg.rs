@@ -65,6 +65,9 @@ struct AppendArgs {
     /// Continue if records were deleted from the log before they were appended
     #[arg(long)]
     accept_gaps: bool,
+    /// Continue if a value does not fit its field's column, or cannot be decoded; that column is then null
+    #[arg(long)]
+    accept_misfits: bool,
     /// Register the table in this REST catalog and update the catalog after each commit
     #[arg(long, value_name = "URL", requires = "name", help_heading = "Catalog")]
     catalog: Option<String>,
@@ -157,6 +160,7 @@ impl AppendArgs {
             keep: self.keep,
             commit_bytes: self.commit_bytes,
             accepts_gaps: self.accept_gaps,
+            accepts_misfits: self.accept_misfits,
             catalog,
         })
     }

@@ -32,9 +32,10 @@ def iceberg_columns() -> str:
     producer.produce("orders", None, b"gone")
     producer.produce("orders", b"\x00\xfe\xfd\xfc\xfb no JSON")
     producer.flush()
-    declared = ("--column=price=double", "--column=at=timestamptz", "--column=more=json")
+    declared = ("--column=price=double", "--column=at=timestamptz", "--column=more=json", "--accept-misfits")
     has(append("orders", *declared), "appended 3 records", "id long", "1 whose value has no fields")
     send("orders", {"id": "x", "ID": 2, "a.b": 1, "_partition": 7, "to": {"zip": 9}, "lines": [{"sku": "k"}], "mixed": [1, "a"]})
+    has(append("orders", status=1), "--column id=json")
     has(append("orders", *declared), "id_string string", "to.zip long", "see _rest")
     same(append("orders"), "")
     one, gone, opaque, late = rows("orders")
@@ -63,7 +64,8 @@ def iceberg_registry() -> str:
     for value in (b"\0\0\0\0\x07\x06ana\x02\x3e", b"\0\0\0\0\x08unknown"):
         producer.produce("persons", value)
     producer.flush()
-    append("persons")
+    has(append("persons", status=1), "cannot decode offset 1 of persons-0")
+    append("persons", "--accept-misfits")
     same([fields(row) for row in rows("persons")], [{"name": "ana", "age": 31}, {}])
     return "by the registry's topic"
 

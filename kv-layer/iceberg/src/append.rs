@@ -13,7 +13,7 @@ use model::columns::{self, Columns};
 use objects::Location;
 
 use crate::checkpoint::Checkpoint;
-use crate::rows::{self, Declared, Row};
+use crate::rows::{self, Declared, Misfit, Row};
 use crate::table::{Commit, Table};
 use crate::values::{Decoder, Values};
 use crate::{Catalog, Error, Result};
@@ -35,6 +35,8 @@ pub struct Options {
     pub commit_bytes: usize,
     /// Whether to continue if records were deleted from the log before they were exported.
     pub accepts_gaps: bool,
+    /// Whether to continue if a value cannot be decoded, or does not fit its field's column.
+    pub accepts_misfits: bool,
     /// The REST catalog to update after each commit.
     pub catalog: Option<Catalog>,
 }
@@ -156,7 +158,17 @@ impl Appender {
                 }
                 let json = match &record.value {
                     Some(value) => self.decoder.json_of(&self.cluster, value).await?,
-                    None => None,
+                    None => Ok(None),
+                };
+                let json = match json {
+                    Err(problem) if !self.options.accepts_misfits => {
+                        let (topic, offset) = (&self.topic, record.offset);
+                        bail!(
+                            "cannot decode offset {offset} of {topic}-{partition}: {problem}\n  register its schema, add --values json \
+                             if the topic uses no schemas, or leave its field columns null with --accept-misfits"
+                        );
+                    }
+                    json => json.unwrap_or(None),
                 };
                 checkpoint.offsets[partition as usize] = record.offset + 1;
                 let row = Row {
@@ -192,6 +204,9 @@ impl Appender {
         schema.infer(rows.iter().filter_map(Row::json_fields));
         let file = rows::write(&schema, &rows)?;
         drop(rows);
+        if let Some(misfit) = file.misfit.as_ref().filter(|_| !self.options.accepts_misfits) {
+            return Err(misfit_error(&self.topic, misfit));
+        }
         let appended = Appended {
             version: table.version() + 1,
             records: file.records,
@@ -235,6 +250,26 @@ impl Appender {
             None => Ok(()),
         }
     }
+}
+
+fn misfit_error(topic: &str, misfit: &Misfit) -> Error {
+    let Misfit {
+        position: (partition, offset),
+        field,
+        value,
+        column_type,
+        wider_type,
+    } = misfit;
+    let column = match wider_type {
+        Some(wider) => format!("{}={wider}", field.escape_debug()),
+        None => "PARENT=json".to_owned(),
+    };
+    Error::Refused(format!(
+        "field {} is {value} at offset {offset} of {topic}-{partition}, but its column has the type {column_type}, which cannot \
+         change\n  append to a new location with --column {column}, or put such values in a second column or _rest with \
+         --accept-misfits",
+        files::quoted(field)
+    ))
 }
 
 /// Reads each partition from its offset in `starts` up to the one in `ends`.

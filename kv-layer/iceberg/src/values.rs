@@ -48,10 +48,15 @@ impl Decoder {
         self.is_current = false;
     }
 
-    /// Returns the value as unvalidated JSON, or `None` if it is not decoded.
-    pub(crate) async fn json_of(&mut self, cluster: &Arc<Cluster>, value: &Bytes) -> Result<Option<Bytes>> {
+    /// Returns the value as unvalidated JSON, or `None` if such values are not decoded. The inner error means that its
+    /// schema does not decode it.
+    pub(crate) async fn json_of(
+        &mut self,
+        cluster: &Arc<Cluster>,
+        value: &Bytes,
+    ) -> Result<std::result::Result<Option<Bytes>, ValueError>> {
         if self.values != Values::Any || schemas::framed(value).is_none() {
-            return Ok((self.values != Values::Bytes).then(|| value.clone()));
+            return Ok(Ok((self.values != Values::Bytes).then(|| value.clone())));
         }
         loop {
             match registry::Values::new(&self.state, &self.cache, value.len()).json_of(value) {
@@ -59,7 +64,7 @@ impl Decoder {
                     self.state = load_registry(cluster).await.map_err(Error::Registry)?;
                     self.is_current = true;
                 }
-                json => return Ok(json.ok().map(Bytes::from)),
+                json => return Ok(json.map(|json| Some(Bytes::from(json)))),
             }
         }
     }

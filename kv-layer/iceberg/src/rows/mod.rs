@@ -32,6 +32,19 @@ pub(crate) struct Row {
     pub(crate) json: Option<Bytes>,
 }
 
+/// A value that its field's column cannot hold, so that a query of that column would miss it.
+#[derive(Debug)]
+pub(crate) struct Misfit {
+    /// The record's partition and offset.
+    pub(crate) position: (i32, i64),
+    pub(crate) field: String,
+    /// Quoted for a message.
+    pub(crate) value: String,
+    pub(crate) column_type: &'static str,
+    /// A type for `--column` that would hold it. `None` for a nested field.
+    pub(crate) wider_type: Option<&'static str>,
+}
+
 impl Row {
     /// Approximate memory use in bytes.
     pub(crate) fn size(&self) -> usize {

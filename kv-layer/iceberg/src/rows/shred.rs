@@ -3,11 +3,11 @@
 use files::parquet_types::{self, Encoded};
 use model::columns::Scalar;
 
-use super::Row;
 use super::infer::MAX_DEPTH;
 use super::json::{self, Members};
 use super::schema::{self, Kind, Schema, Struct};
 use super::statistics::{LeafColumn, Level};
+use super::{Misfit, Row};
 
 /// Limit on the cells of one row's lists. Each element uses a cell in every leaf column of the list, even if it is null
 /// there.
@@ -23,6 +23,10 @@ pub(super) struct Shredder {
     cells_before: usize,
     pub(super) rows_with_rest: u64,
     pub(super) opaque_rows: u64,
+    /// The first value that is not in its field's column, although the field has one.
+    pub(super) misfit: Option<Misfit>,
+    /// The partition and offset of the current row.
+    position: (i32, i64),
 }
 
 impl Level {
@@ -45,7 +49,7 @@ impl Shredder {
 
     pub(super) fn push(&mut self, schema: &Schema, row: &Row) {
         let (record, top) = (&row.record, Level::default());
-        self.cells_before = self.cells;
+        (self.cells_before, self.position) = (self.cells, (row.partition, record.offset));
         self.push_optional_int(schema::PARTITION_FIELD_ID, top, Some(row.partition.into()));
         self.push_optional_int(schema::OFFSET_FIELD_ID, top, Some(record.offset));
         let time = json::millis_to_micros(record.timestamp).filter(|time| *time >= 0);
@@ -82,7 +86,21 @@ impl Shredder {
     fn shred_fields(&mut self, fields: &Struct, members: &Members<'_>, level: Level, lists: i16) -> Vec<usize> {
         let (mut taken, mut unmapped) = (vec![None; fields.columns.len()], Vec::new());
         for (index, (name, value)) in members.iter().enumerate() {
-            match fields.accepting_column(name, value) {
+            let column = fields.accepting_column(name, value);
+            if let Some(first) = fields.columns_for(name).first()
+                && column != Some(*first)
+                && self.misfit.is_none()
+                && !json::is_all_null(value, MAX_DEPTH)
+            {
+                self.misfit = Some(Misfit {
+                    position: self.position,
+                    field: name.to_string(),
+                    value: files::quoted(value),
+                    column_type: fields.columns[*first].kind.name(),
+                    wider_type: (level.definition == 0).then(|| wider_type(&fields.columns[*first].kind, value)),
+                });
+            }
+            match column {
                 // If a name is duplicated, the last member wins.
                 Some(column) => taken[column] = Some(index),
                 None if json::is_all_null(value, MAX_DEPTH) => {}
@@ -193,5 +211,13 @@ impl Shredder {
     fn begin_leaf_entry(&mut self, id: i32, level: Level) -> &mut LeafColumn {
         self.cells += 1;
         self.leaves[id as usize].push_level(level)
+    }
+}
+
+/// The type for `--column` that holds both a column's values and this one.
+fn wider_type(column: &Kind, value: &str) -> &'static str {
+    match matches!(column, Kind::Int | Kind::Long) && Kind::Double.accepts(value) {
+        true => Kind::Double.name(),
+        false => Kind::Json.name(),
     }
 }

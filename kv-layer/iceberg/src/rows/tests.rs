@@ -62,6 +62,26 @@ fn type_change_widens_before_commit_and_adds_column_after() {
 }
 
 #[test]
+fn a_value_outside_the_first_column_of_its_field_is_a_misfit() {
+    for (first, second, expected) in [
+        ("8", "12.5", Some(("n", Some("double")))),
+        ("8", "18446744073709551616", Some(("n", Some("json")))),
+        ("8", r#""x""#, Some(("n", Some("json")))),
+        (r#"{"a":8}"#, r#"{"a":12.5}"#, Some(("a", None))),
+        ("12.5", "8", None),
+        ("8", "null", None),
+    ] {
+        let [first, second] = [first, second].map(|value| format!(r#"{{"n":{value}}}"#));
+        let misfit = commit(&[&[&first], &[&second]]).1.misfit;
+        assert_eq!(
+            misfit.as_ref().map(|it| (it.field.as_str(), it.wider_type)),
+            expected,
+            "{second}"
+        );
+    }
+}
+
+#[test]
 fn column_names_are_sanitized_and_unique_ignoring_case() {
     let value = r#"{"a.b":1,"a":{"b":2},"A":3,"a_b":4,"_pos":5,"_rest":6,"":7}"#;
     let (columns, file) = commit(&[&[value], &[value]]);

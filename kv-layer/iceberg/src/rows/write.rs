@@ -9,7 +9,7 @@ use parquet::schema::types::TypePtr;
 
 use super::schema::{self, Kind, Schema, Struct};
 use super::shred::Shredder;
-use super::{Row, Statistics};
+use super::{Misfit, Row, Statistics};
 
 /// A row group also ends at this many values and nulls.
 const MAX_GROUP_CELLS: usize = 4 << 20;
@@ -25,6 +25,7 @@ pub(crate) struct DataFile {
     /// Number of rows with a field in `_rest`, and of rows whose value is not a JSON object.
     pub(crate) rows_with_rest: u64,
     pub(crate) opaque_rows: u64,
+    pub(crate) misfit: Option<Misfit>,
 }
 
 pub(crate) fn write(schema: &Schema, rows: &[Row]) -> Result<DataFile> {
@@ -51,6 +52,7 @@ pub(crate) fn write(schema: &Schema, rows: &[Row]) -> Result<DataFile> {
         statistics,
         rows_with_rest: shredder.rows_with_rest,
         opaque_rows: shredder.opaque_rows,
+        misfit: shredder.misfit,
     })
 }
 

@@ -48,6 +48,7 @@ async fn write(place: Location, keep: NonZeroUsize) -> Result<()> {
                 statistics: Vec::new(),
                 rows_with_rest: 0,
                 opaque_rows: 0,
+                misfit: None,
             };
             next += 1;
             let checkpoint = Checkpoint {
