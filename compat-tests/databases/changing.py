@@ -49,7 +49,7 @@ def moving_values(database: Database) -> str:
     make(name)
     for at, (_, one, other) in enumerate(cases):
         produce(name, {"a": {"v": other}, "b": {"v": one}})
-        call("kv", "export", name, database.address(), "--table", f"moving{at}")
+        call("kv", "export", name, database.address(), "--table", f"moving{at}", "--merge")
         same(database.ask(f"select id, extra, v from moving{at} join moving{at}_child using (id) order by id"),
              [["a", "1", str(other)], ["b", "2", str(one)]])
 
@@ -141,7 +141,7 @@ def required_columns(database: Database) -> str:
                  "insert into owned values ('a', 0, 'gold', 'ana'), ('b', 0, 'gold', 'bo');"
                  "create table checked (id varchar(9) primary key, n int, approver varchar(9), check (n < 5 or approver is not null));"
                  "insert into checked values ('a', 0, 'ana')")
-    export = ("kv", "export", name, database.address(), "--table")
+    export = ("kv", "export", name, database.address(), "--merge", "--table")
     make(name)
     produce(name, {"a": {}, "b": {}})
     call(*export, "owned")

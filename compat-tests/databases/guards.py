@@ -89,7 +89,8 @@ def other_tables(database: Database) -> str:
         produce(name, {"1": {"a": "a"}})
         has(said("kv", "export", name, database.address(), "--table", "greedy", status=1), "UNIQUE")
     with ExitStack() as stack:
-        Running(stack, "kv", "export", name, database.address(), "--table", "nulling", "--follow").says('rows of "nulled" through a foreign key')
+        follow = ("kv", "export", name, database.address(), "--table", "nulling", "--follow", "--merge", "--allow-loss")
+        Running(stack, *follow).says('rows of "nulled" through a foreign key')
     return f"{len(cases)} ways to another table"
 
 
@@ -101,7 +102,7 @@ def colliding_keys(database: Database) -> str:
         database.ask("create collation loose (provider = icu, locale = 'und-u-ks-level2', deterministic = false)")
     database.ask(f"create table folded (id {loose} primary key, n int); create table bare (id {loose} primary key);"
                  "create table amounts (id decimal(6,2) primary key)")
-    export = ("kv", "export", name, database.address(), "--table")
+    export = ("kv", "export", name, database.address(), "--allow-loss", "--table")
     make(name)
     produce(name, {"Ana": {"n": 1}})
     for table in ("folded", "bare") * 2:
@@ -115,7 +116,7 @@ def colliding_keys(database: Database) -> str:
         has(said(*export, table, status=1), "two different keys")
     produce(name, {"ana": None, "bo": {"n": 3}})
     with ExitStack() as stack:
-        Running(stack, *export, "folded", "--follow").says("following")
+        Running(stack, *export, "folded", "--follow", "--merge").says("following")
         produce(name, {"ana": None, "bo": None})
         until("bo is deleted", lambda: not database.ask("select n from folded where n = 3"))
     same(database.ask("select * from folded"), [["Ana", "1"]])
@@ -126,7 +127,7 @@ def colliding_keys(database: Database) -> str:
 
 
 def changed_values(database: Database) -> str:
-    """A value comes back exactly, or is refused, or its rounding is reported."""
+    """A value comes back exactly, or is refused, or is rounded on request."""
     name, address = f"{database.name}-exact", database.address()
     first = f'{{"nested":{{"id":{LONG}}},"floats":[0.9999999999999999,10.837000000000001],"mixed":{LONG},"plain":[1]}}'
     written = {"a": first, "b": '{"mixed":"text"}'}
@@ -155,7 +156,9 @@ def changed_values(database: Database) -> str:
     for at, (declared, value) in enumerate([*rounded, *refused[database.name]]):
         database.ask(f"create table narrow{at} (id int primary key, field {declared})")
         produce(name, {"1": {"field": value}})
-        told = said("kv", "export", name, address, "--table", f"narrow{at}", status=int(at >= len(rounded)))
+        export = ("kv", "export", name, address, "--table", f"narrow{at}")
+        has(said(*export, status=1), "no row was written")
+        told = said(*export, "--allow-loss", status=int(at >= len(rounded)))
         has(told, "may round or truncate" if at < len(rounded) else "no row was written")
     return f"{len(rounded)} rounded, {len(refused[database.name])} refused"
 
@@ -222,8 +225,9 @@ def hidden_rows(database: Server) -> str:
         has(said("kv", "import", name, address, "--table", "tenants", *follow, status=1), "row-level security", "row_security=on")
     call("kv", "import", name, f"{address}&options=-c%20row_security=on", "--table", "tenants")
     same(list(rows(name)), ["1"])
-    call("kv", "export", name, address, "--table", "tenants")
-    has(said("kv", "export", name, address, "--table", "tenants", "--replace", status=1), "row-level security")
+    call("kv", "export", name, address, "--table", "tenants", "--merge")
+    for replace in ((), ("--replace",)):
+        has(said("kv", "export", name, address, "--table", "tenants", *replace, status=1), "row-level security")
     return "row-level security"
 
 

@@ -85,7 +85,7 @@ def their_types(database: Database) -> str:
 
 
 def their_table(database: Database) -> str:
-    """Rows and columns of theirs stay, and what fails writes nothing."""
+    """Rows and columns of theirs stay only on request, and what fails writes nothing."""
     name = f"{database.name}-people"
     export = ("kv", "export", name, database.address(), "--table", "people")
     counted = "auto_increment" if database.name == "mariadb" else ""
@@ -93,7 +93,12 @@ def their_table(database: Database) -> str:
                  "insert into people values (1, 'old', 1, 'gold', 'theirs'), (9, 'nine', 9, 'gold', null)")
     make(name)
     produce(name, {"1": {"id": 1, "email": "a", "hobby": "tea"}, "2": {"email": "b", "age": "44", "plan": "pro"}})
-    has(said(*export), '"hobby" has no column, and is omitted')
+    has(said(*export, status=1), '"hobby" has no column', "--allow-loss")
+    has(said(*export, "--allow-loss", status=1), "1 of its 3 rows are not in Weir", "--merge")
+    has(said(*export, "--allow-loss", "--merge"), '"hobby" has no column, and is omitted')
+    produce(name, {"1": {"id": 1, "email": "a"}, "9": {"email": "nine"}})
+    has(said(*export, status=1), 'column "note" has values', "--merge")
+    produce(name, {"9": None})
     expected = [["1", "a", "NULL", "free", "theirs"], ["2", "b", "44", "pro", "NULL"], ["9", "nine", "9", "gold", "NULL"]]
     same(database.ask("select * from people order by id"), expected)
     wrong: list[tuple[str, dict[str, Any], str]] = [
@@ -112,14 +117,14 @@ def their_table(database: Database) -> str:
     has(said(*export, "--replace", status=1), '"pets"', "foreign key")
     same(database.ask("select * from people order by id"), expected)
     has(said("kv", "import", f"{name}-pets", database.address(), "--table", "pets", status=1), "no primary key")
-    has(said(*export[:-1], "pets", "--key", "owner", status=1).lower(), "unique")
+    has(said(*export[:-1], "pets", "--key", "owner", "--allow-loss", status=1).lower(), "unique")
     has(said("kv", "import", f"{name}-none", database.address(), status=1), "the table does not exist")
     database.ask("drop table pets")
     call(*export, "--replace")
     same(database.ask("select id from people order by id"), [["1"], ["2"]])
     if database.name == "mariadb":
         database.ask("create table loose (id int primary key) engine=MyISAM")
-        has(said(*export[:-1], "loose", status=1), "does not support transactions")
+        has(said(*export[:-1], "loose", "--allow-loss", status=1), "does not support transactions")
     if database.name == "postgres":
         database.ask('create schema "a.b"')
         call(*export, "--schema", "a.b")

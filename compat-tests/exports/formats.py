@@ -89,14 +89,16 @@ def sheets() -> str:
     table = "sheet-cp1252"
     has(said("kv", "import", table, "-", "--key", "Nr", given=text + "3;c;1;1\r\n4;d\r\n", status=1), "line 5", "nothing was written")
     has(said("kv", "import", table, "-", given=text, status=1), "--key COLUMN", '"Zip"')
-    has(said("kv", "import", table, "-", "--key", "Nr", "--dry-run", given=text + "1;c;1;1\r\n"), "1 row with a duplicate key", "would import 2")
+    twice = text + "1;c;1;1\r\n"
+    has(said("kv", "import", table, "-", "--key", "Nr", given=twice, status=1), "line 2 and line 4", "--allow-duplicates")
+    has(said("kv", "import", table, "-", "--key", "Nr", "--dry-run", "--allow-duplicates", given=twice), "would import 2")
     has(said("kv", "import", "keys-new", "-", "--key=Name", "-c", "kv.key=int", given=text, status=1), "line 2", "kv.key=int")
     has(said("kv", "export", "keys-new", "x.csv", status=1), "table keys-new does not exist")
     same(rows(table), expected)
     make("unique", "kv.indexes=mail:unique")
     call("kv", "put", "unique", "a", '{"mail":"m"}')
     has(said("kv", "import", "unique", "-", given='{"_key":"b","mail":"m"}', status=1), "0 of 1 row", "mail")
-    return "3 encodings, 5 refusals"
+    return "3 encodings, 6 refusals"
 
 
 def replacing() -> str:

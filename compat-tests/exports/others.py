@@ -57,7 +57,7 @@ def written_by_duckdb() -> str:
     """All its usual types, with each codec, in several groups of rows."""
     columns = {
         "12.50::decimal(6,2)": 12.5, "-1234567890123456789012::decimal(38,0)": -1234567890123456789012, "255::utinyint": 255,
-        "18446744073709551615::ubigint": 2**64 - 1, "0.1::float": 0.1, "'nan'::double": None, "date '1969-12-31'": "1969-12-31",
+        "18446744073709551615::ubigint": 2**64 - 1, "0.1::float": 0.1, "'nan'::double": "NaN", "date '1969-12-31'": "1969-12-31",
         "time '08:30:00.5'": "08:30:00.500000", "timestamp '9999-12-31 23:59:59'": "9999-12-31T23:59:59.000000",
         "make_timestamp_ns(1)": "1970-01-01T00:00:00.000000001", "to_timestamp(86400)": "1970-01-02T00:00:00.000000Z",
         "uuid '0f8fad5b-d9cb-469f-a165-70867728950e'": "0f8fad5b-d9cb-469f-a165-70867728950e", "'\\xff'::blob": "/w==",

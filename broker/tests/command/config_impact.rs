@@ -174,7 +174,9 @@ fn skipped_and_rejected_records_are_logged_counted_and_fail_exports() {
     assert_eq!(weir.json(&["kv", "stats", "partial"])["rows"], stats["rows"]);
     check(&weir, &format!("{restore} accepted --allow-skipped"), 0, &phrases);
     check(&weir, &format!("kv export t {place}/t.parquet"), 1, &phrases);
-    check(&weir, &format!("kv import imported {place}/t.parquet"), 0, &phrases);
+    let import = format!("kv import imported {place}/t.parquet");
+    check(&weir, &import, 1, &phrases);
+    check(&weir, &format!("{import} --allow-skipped"), 0, &phrases);
 
     weir.stop();
     weir = Weir::open(std::mem::replace(&mut weir.data, tempfile::tempdir().unwrap()), &[]);

@@ -1,5 +1,6 @@
 //! `weir kv import` into a table that has rows, or that does not fit in memory.
 
+mod copies;
 mod encodings;
 mod folders;
 mod keys;
@@ -64,7 +65,11 @@ fn decimal_flag_selects_the_thousands_separator() {
     };
     // Import first into a new table, then into one whose field is already numeric.
     for _ in 0..2 {
-        assert_eq!(import("id;n\na;59.913\n", &[]), "{\"id\":\"a\",\"n\":59.913}\n");
+        assert!(import_error(&weir, "t", "id;n\na;59.913\n").contains("line 2"));
+        assert_eq!(
+            import("id;n\na;59.913\n", &["--decimal", "point"]),
+            "{\"id\":\"a\",\"n\":59.913}\n"
+        );
     }
     let sheet = "id;n;price\na;1.200;2,75\n";
     assert!(import_error(&weir, "t", sheet).contains("--decimal comma"));

@@ -174,7 +174,7 @@ fn an_import_applies_its_change_after_a_concurrent_edit() {
     let broker = start(&[]);
     broker.ok(&["kv", "create", "t"], "");
     check(&broker, &["--set", "a text primary key, b text"], 0, "");
-    let mut command = weir_with(&broker, &["kv", "import", "t", "-", "--key", "b"]);
+    let mut command = weir_with(&broker, &["kv", "import", "t", "-", "--key", "b", "--allow-duplicates"]);
     let mut import = command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     // This exceeds a pipe's capacity, so the import has read the settings when the write returns.
     let rows = format!("{}\n", json!({"a": "x".repeat(10_000), "b": "y"})).repeat(120);

@@ -46,6 +46,11 @@ impl Dialect {
         }
     }
 
+    /// The type that casts a value to text.
+    pub(crate) fn text_cast_type(self) -> &'static str {
+        if self == Dialect::MySql { "CHAR" } else { "TEXT" }
+    }
+
     /// Whether the database stores this identifier unchanged. PostgreSQL silently truncates long ones.
     pub(crate) fn is_valid_name(self, name: &str) -> bool {
         let fits = match self {

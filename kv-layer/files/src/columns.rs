@@ -15,6 +15,8 @@ pub const VALUE_BASE64: &str = "_value_base64";
 pub const EXPIRES: &str = "_expires";
 /// A JSON object with the fields that have no column, or that would not round-trip through their column.
 pub const REST: &str = "_rest";
+/// The row's [`crate::Details`].
+pub const DETAILS: &str = "_kafka_record";
 
 /// The record's partition. This and the following columns appear only in topic exports.
 pub(crate) const PARTITION: &str = "_partition";
@@ -31,7 +33,7 @@ const MAX_NAME_BYTES: usize = 256;
 
 /// Whether a name is reserved in the export of a table.
 pub fn is_own(name: &str) -> bool {
-    name.starts_with('_') && [KEY, KEY_BASE64, VALUE, VALUE_BASE64, EXPIRES, REST].contains(&name)
+    name.starts_with('_') && [KEY, KEY_BASE64, VALUE, VALUE_BASE64, EXPIRES, REST, DETAILS].contains(&name)
 }
 
 /// Whether other programs accept this as a column name.

@@ -4,7 +4,7 @@ use std::io::{BufWriter, Write};
 
 use model::Values;
 
-use crate::columns::{self, EXPIRES, KEY, KEY_BASE64, REST, VALUE, VALUE_BASE64};
+use crate::columns::{self, DETAILS, EXPIRES, KEY, KEY_BASE64, REST, VALUE, VALUE_BASE64};
 use crate::error::INPUT_DESCRIPTION;
 use crate::json::{self, ObjectBuilder, push_text};
 use crate::split::{self, Objects};
@@ -26,6 +26,9 @@ pub(crate) fn write(rows: &mut Rows, values: Values, out: impl Write) -> Result<
         }
         if let Some(end) = row.expires {
             write!(line.begin_field(EXPIRES), "{end}")?;
+        }
+        if !row.details.is_empty() {
+            line.begin_field(DETAILS).extend_from_slice(row.details);
         }
         write_line(line.close(), &mut out)?;
         Ok(true)

@@ -10,6 +10,7 @@ use crate::{Error, Result, json};
 
 pub(crate) const KEY_SETTING: &str = "kv.key";
 pub(crate) const VALUE_SETTING: &str = "kv.value";
+pub(crate) const TTL_SETTING: &str = "kv.ttl.ms";
 /// Kafka's default for `max.message.bytes`.
 const DEFAULT_MAX_BYTES: usize = (1 << 20) + 12;
 /// An integer with this many digits always fits in an `i64`.
@@ -31,6 +32,8 @@ pub struct Layout {
     has_decimal_keys: bool,
     /// Maps a key to its partition.
     pub partitioner: KeyPartitioner,
+    /// The `kv.ttl.ms` setting, if rows expire by it.
+    pub ttl_ms: Option<i64>,
     partitions: i32,
     columns: Columns,
     /// A batch must also fit in a segment.
@@ -57,6 +60,7 @@ impl Layout {
             },
             most_bytes: parse_setting(settings, "max.message.bytes")?.unwrap_or(DEFAULT_MAX_BYTES),
             partitioner: parse_setting(settings, "kv.partitioner")?.unwrap_or_default(),
+            ttl_ms: parse_setting::<i64>(settings, TTL_SETTING)?.filter(|ms| *ms > 0),
             partitions,
             columns: declared_columns(settings),
             segment_bytes: match parse_setting(settings, "internal.segment.bytes")? {

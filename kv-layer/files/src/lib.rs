@@ -18,6 +18,7 @@ mod charset;
 pub mod columns;
 mod csv;
 mod dedup;
+mod details;
 mod error;
 mod field;
 mod field_types;
@@ -45,13 +46,15 @@ mod tests;
 use std::io::Write;
 
 pub use charset::Charset;
-pub use csv::{Decimal, needs_guard};
+pub use csv::{Decimal, Totals, needs_guard};
+pub use details::{Base64, Details, Header, is_exempt_from_ttl};
 pub use error::{At, Error, Result, listed, quoted};
 pub use field::Field;
 pub use field_types::FieldTypes;
 pub use format::Format;
 pub use import::{
-    Destination, FileImport, ImportOptions, Importer, Read, copy_stream, read, read_with_types, untyped_columns,
+    Destination, FileImport, ImportOptions, Importer, Positions, Read, copy_stream, read, read_with_types,
+    untyped_columns,
 };
 #[doc(hidden)]
 pub use import::{Fallback, KeySpellings, SourceColumn};

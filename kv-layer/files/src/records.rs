@@ -75,8 +75,9 @@ impl RecordSpool {
         }
         self.count += 1;
         // The spool keeps one row per key, so each record gets a unique key.
-        let (key, value, expires) = (&self.count.to_le_bytes(), &*object.close(), None);
-        self.spool.put(Row { key, value, expires }).map(drop)
+        self.spool
+            .put(Row::new(&self.count.to_le_bytes(), object.close()))
+            .map(drop)
     }
 
     /// Writes all records as a file, and returns their number.

@@ -11,16 +11,18 @@ use client::admin::OffsetSpec;
 use files::{Format, Origin, Spool, has_schemas};
 use model::SkipReason;
 
-use super::stats::Stats;
 use super::transfer::log::{self, Log};
 use super::transfer::target::Target;
-use super::transfer::{self, FormatName, STDIO_NAME, now_ms, plural, schema_rows, topic_export};
+use super::transfer::{self, FormatName, STDIO_NAME, now_ms, open_transactions, plural, schema_rows, topic_export};
 use super::{TableArgs, database};
 use crate::cluster_args::ClusterArgs;
 use crate::error::{ToolError, did_you_mean, failed};
 use crate::http_client::{HttpClient, table_query};
 use crate::output::human_bytes;
 use crate::signals;
+
+/// How often a table is read if compaction keeps removing records that were already read.
+const MAX_READS: usize = 3;
 
 #[derive(Debug, Args)]
 pub(super) struct ExportArgs {
@@ -33,7 +35,7 @@ pub(super) struct ExportArgs {
     /// File format [default: by file extension; jsonl for standard output]
     #[arg(long, value_enum)]
     format: Option<FormatName>,
-    /// Succeed even if records are skipped because they are not valid rows, or are deleted during the export
+    /// Succeed even if records are skipped because they are not valid rows, cannot be decoded, or are deleted during the export
     #[arg(long)]
     allow_skipped: bool,
     #[command(flatten)]
@@ -92,17 +94,9 @@ pub(super) async fn run(args: &ExportArgs) -> Result<(), ToolError> {
 }
 
 async fn export_table(args: &ExportArgs, log: &Log, format: Format, target: Target) -> Result<(), ToolError> {
-    let copy = TableCopy::read_decoded(log, &args.cluster, &target.spool_dir()).await?;
+    let copy = TableCopy::read_decoded(log, &args.cluster, &target.spool_dir(), args.allow_skipped).await?;
     let exported = copy.write(log, format, target).await?;
-    match has_schemas(&log.settings) {
-        true => eprintln!(
-            "exported {} of {} ({}), decoded with their schemas",
-            plural(exported.rows, "row"),
-            log.topic.name,
-            human_bytes(exported.bytes)
-        ),
-        false => eprintln!("exported {exported}"),
-    }
+    eprintln!("exported {exported}");
     check_no_skipped_rows(log, args.allow_skipped)
 }
 
@@ -151,44 +145,49 @@ impl TableCopy {
             let count = table_query(&log.topic.name, "count");
             HttpClient::new(cluster)?.get(&count).await?;
         }
-        let started_ms = now_ms();
-        let mut spool = Spool::new(folder, started_ms)?;
-        let reached = log
-            .read_to_end(log.offsets(OffsetSpec::Earliest).await?, &mut spool)
-            .await?;
-        if let Some(warning) = log.tombstone_warning(&reached, started_ms) {
-            eprintln!("weir: {warning}");
+        open_transactions::wait_for_end(log).await?;
+        for _ in 0..MAX_READS {
+            let (started_ms, starts) = (now_ms(), log.offsets(OffsetSpec::Earliest).await?);
+            let mut spool = Spool::new(folder, started_ms)?;
+            let reached = log.read_to_end(starts.clone(), &mut spool).await?;
+            // Compaction removes a tombstone only after the records that it deletes. So if all records that were read
+            // are still there, none of them has lost its tombstone.
+            if log.tombstone_warning(&reached, started_ms).is_some() {
+                let ranges = starts.into_iter().zip(reached.offsets.clone());
+                if log.for_each_record(ranges, reached.records, |_, _| Ok(0)).await?.0 != reached.records {
+                    continue;
+                }
+            }
+            let origin = Origin {
+                table: log.topic.name.clone(),
+                topic_id: log.topic.log_id(),
+                taken_ms: reached.taken_ms,
+                offsets: reached.offsets,
+                settings: log.current_settings().await?,
+            };
+            return Ok(TableCopy { spool, origin });
         }
-        let origin = Origin {
-            table: log.topic.name.clone(),
-            topic_id: log.topic.log_id(),
-            taken_ms: reached.taken_ms,
-            offsets: reached.offsets,
-            settings: log.current_settings().await?,
-        };
-        Ok(TableCopy { spool, origin })
+        let name = &log.topic.name;
+        Err(failed!(
+            "{name} drops its tombstones faster than it can be read, so deleted rows could reappear\n  keep them longer with `weir \
+             topic alter {name} --set delete.retention.ms=86400000`"
+        ))
     }
 
-    /// Like `read_raw`, but decodes schema-encoded values to JSON. Such rows come from a scan, not one point in time,
-    /// and the copy gets the settings of a JSON table.
-    pub(super) async fn read_decoded(log: &Log, cluster: &ClusterArgs, folder: &Path) -> Result<Self, ToolError> {
-        if !has_schemas(&log.settings) {
-            return TableCopy::read_raw(log, cluster, folder).await;
+    /// Like `read_raw`, but decodes schema-encoded values to JSON. The copy then has the settings of a JSON table.
+    pub(super) async fn read_decoded(
+        log: &Log,
+        cluster: &ClusterArgs,
+        folder: &Path,
+        allow_skipped: bool,
+    ) -> Result<Self, ToolError> {
+        let mut copy = TableCopy::read_raw(log, cluster, folder).await?;
+        if has_schemas(&log.settings) {
+            copy.spool = schema_rows::decode(log, copy.spool, folder, allow_skipped).await?;
+            let settings = &mut copy.origin.settings;
+            settings.retain(|name, _| !["kv.value", "weir.schema.validation"].contains(&name.as_str()));
         }
-        let mut origin = Origin {
-            table: log.topic.name.clone(),
-            topic_id: log.topic.log_id(),
-            taken_ms: now_ms(),
-            offsets: log.offsets(OffsetSpec::Latest).await?,
-            settings: log.settings.clone(),
-        };
-        origin
-            .settings
-            .retain(|name, _| !["kv.value", "weir.schema.validation"].contains(&name.as_str()));
-        let mut spool = Spool::new(folder, origin.taken_ms)?;
-        schema_rows::read(&HttpClient::new(cluster)?, &origin.table, &mut spool).await?;
-        log.note_skipped(Stats::fetch(&origin.table, cluster).await?.skipped());
-        Ok(TableCopy { spool, origin })
+        Ok(copy)
     }
 
     pub(super) async fn write(self, log: &Log, format: Format, target: Target) -> Result<ExportReport, ToolError> {

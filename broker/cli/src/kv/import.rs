@@ -4,7 +4,7 @@ use std::fs::File;
 
 use clap::{Args, ValueHint};
 use files::{
-    Charset, Decimal, Destination, FieldTypes, FileImport, Format, ImportOptions, Layout, Origin, has_schemas,
+    Charset, Decimal, Destination, FieldTypes, FileImport, Format, ImportOptions, Layout, Origin, Totals, has_schemas,
 };
 use model::Values;
 use model::columns::{self, Columns};
@@ -12,9 +12,10 @@ use model::columns::{self, Columns};
 use super::transfer::folder::Folder;
 use super::transfer::key_matcher::KeyMatcher;
 use super::transfer::log::Log;
+use super::transfer::schema_rows::ImportTable;
 use super::transfer::{
-    self, FormatName, STDIO_NAME, declaration, field_types, memory, now_ms, plural, run_blocking, schema_rows, source,
-    table_writer, with_hint,
+    self, FormatName, STDIO_NAME, declaration, field_types, memory, now_ms, plural, run_blocking, source, table_writer,
+    with_hint,
 };
 use super::{TableArgs, database};
 use crate::cluster_args::ClusterArgs;
@@ -54,9 +55,18 @@ pub(super) struct ImportArgs {
     /// CSV field separator [default: comma, semicolon, tab or |, detected from the first lines]
     #[arg(long, value_name = "CHARACTER", value_parser = parse_separator)]
     separator: Option<u8>,
-    /// CSV decimal separator: point reads 1,234.5 as a number, comma reads 1.234,5 [default: detected]
+    /// CSV decimal separator: point reads 1,234.5 as a number, comma reads 1.234,5 [default: detected; an ambiguous file is an error]
     #[arg(long, value_name = "point|comma")]
     decimal: Option<Decimal>,
+    /// Skip or keep CSV rows with a label such as Total [default: such a row is an error]
+    #[arg(long, value_name = "skip|keep")]
+    totals: Option<Totals>,
+    /// If several rows have the same key, keep the last one instead of failing
+    #[arg(long)]
+    allow_duplicates: bool,
+    /// Import a Parquet export even if it is missing keys that its table skipped
+    #[arg(long)]
+    allow_skipped: bool,
     /// Setting for a newly created table, such as kv.key=int
     #[arg(long, short = 'c', value_name = "NAME=VALUE", value_parser = parse_setting)]
     config: Vec<(String, String)>,
@@ -79,7 +89,7 @@ enum Input {
 
 pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
     let name = &args.table.table;
-    let csv_only = args.separator.is_some() || args.decimal.is_some() || !args.text.is_empty();
+    let csv_only = args.separator.is_some() || args.decimal.is_some() || args.totals.is_some() || !args.text.is_empty();
     let file_only = csv_only || args.format.is_some() || args.encoding.is_some() || args.generate_key;
     let columns = args.given_columns()?;
     let needs_columns = columns.as_ref() != Some(&Columns::default());
@@ -90,6 +100,7 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
             db_table: &db_table,
             partitions: args.partitions.unwrap_or(1),
             dry_run: args.dry_run,
+            allow_duplicates: args.allow_duplicates,
             columns,
             needs_columns,
             options: &|existing| args.import_options(existing),
@@ -104,7 +115,7 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
     let mut import = FileImport::new(args.import_options(existing.as_ref())?);
     (import.decimal, import.charset, import.generates_keys) = (args.decimal, args.encoding, args.generate_key);
     let is_strict = columns.as_ref().is_some_and(|it| it.is_strict);
-    import.columns = columns;
+    (import.columns, import.totals) = (columns, args.totals);
     let label = if location.is_some() {
         args.file.as_str()
     } else {
@@ -135,11 +146,18 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
             folder.read(import, types).await
         }
     };
-    let read = read.map_err(read_error)?;
+    let mut read = read.map_err(read_error)?;
+    match transfer::incomplete_warning(label, read.missing) {
+        Some(problem) if args.allow_skipped => warn(&problem),
+        Some(problem) => bail!("{problem}\n  nothing was written; to accept that, add --allow-skipped"),
+        None => {}
+    }
+    let positions = (!args.allow_duplicates).then_some(&read.positions);
     let rows = read.spool.finish().map_err(read_error)?;
-    let mut rows = KeyMatcher::default()
-        .respell(rows, &args.cluster, existing.as_ref())
-        .await?;
+    let rows = KeyMatcher::default()
+        .distinct_rows(rows, positions, &args.cluster, existing.as_ref())
+        .await?
+        .map_err(read_error)?;
     let replaced = (read.count > rows.count()).then(|| {
         format!(
             "skipped {} with a duplicate key; the last row wins",
@@ -150,9 +168,6 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
     for note in read.notes.into_iter().chain(replaced).chain(expired) {
         eprintln!("weir: {label}: {note}");
     }
-    if let Some(problem) = transfer::incomplete_warning(label, read.missing) {
-        warn(&problem);
-    }
     let partitions = match &existing {
         Some(log) => log.topic.partitions.len() as i32,
         None => args
@@ -161,10 +176,14 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
             .unwrap_or(1),
     };
     memory::check_rows_fit(&cluster, rows.count(), partitions as usize).await?;
-    let broker_encodes = has_schemas(&wanted) && !has_schemas(&read.settings);
-    if broker_encodes {
-        rows = schema_rows::check_rows(&cluster, name, rows).await?;
-    }
+    let table = ImportTable {
+        name,
+        wanted: &wanted,
+        exists: existing.is_some(),
+    };
+    let rows = table
+        .encode(&cluster, rows, &mut read.settings, read.has_encoded_values)
+        .await?;
     if args.dry_run {
         eprintln!("would import {} into {name}", plural(rows.count(), "row"));
         return Ok(());
@@ -181,10 +200,7 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
             created.map_err(|problem| with_hint(problem, "no row was written"))?
         }
     };
-    let written = match broker_encodes {
-        true => schema_rows::write_rows(&HttpClient::new(&args.cluster)?, name, rows).await,
-        false => memory::write_rows(&args.cluster, cluster, &topic, &read.settings, rows).await,
-    };
+    let written = memory::write_rows(&args.cluster, cluster, &topic, &read.settings, rows).await;
     let written = written.map_err(|problem| {
         with_hint(
             problem,
@@ -236,7 +252,7 @@ impl ImportArgs {
                     log.topic.name
                 );
             }
-            Some(log) => Destination::Existing(log.settings.clone()),
+            Some(log) => Destination::Existing(log.settings.clone().into_iter().chain(self.config.clone()).collect()),
             None => Destination::New(self.config.iter().cloned().collect()),
         };
         // Trust a `.csv` extension: a CSV title or header can start like JSON.
@@ -258,10 +274,10 @@ impl ImportArgs {
     fn settings_differ_from(&self, log: &Log) -> bool {
         self.partitions
             .is_some_and(|count| count as usize != log.topic.partitions.len())
-            || self
-                .config
-                .iter()
-                .any(|(name, value)| log.settings.get(name) != Some(value))
+            || self.config.iter().any(|(name, value)| match log.settings.get(name) {
+                Some(actual) => actual != value,
+                None => (name.as_str(), value.as_str()) != ("kv.value", "json"),
+            })
     }
 }
 

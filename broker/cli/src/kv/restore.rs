@@ -84,6 +84,11 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
             format_time(origin.taken_ms)
         )));
     }
+    if read.has_encoded_values {
+        return Err(read_error(&format!(
+            "the file is an export of a table with kv.value=schema, not a snapshot: use `weir kv import {name} {location}`"
+        )));
+    }
     if existing.as_ref().is_some_and(|log| has_schemas(&log.settings)) && !has_schemas(&origin.settings) {
         return Err(read_error(&format!(
             "{name} has kv.value=schema, but these rows have no schema id; `weir kv import {name} {location}` encodes them"

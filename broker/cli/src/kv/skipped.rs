@@ -91,11 +91,7 @@ async fn scan(log: &Log, rules: &RowRules) -> Result<Rows, ToolError> {
         match SkippedRecord::of(partition, record, rules) {
             Some(skipped) => {
                 let value = serde_json::to_vec(&skipped).map_err(ToolError::failed)?;
-                spool.put(Row {
-                    key: &id,
-                    value: &value,
-                    expires: None,
-                })?;
+                spool.put(Row::new(&id, &value))?;
                 has_skipped = true;
             }
             None if has_skipped => spool.delete(&id)?,

@@ -55,7 +55,16 @@ fn imports_hive_partitioned_parquet_folder() {
         fields(&weir, "t", &["id", "year", "month", "city"]),
         [json!([1, 2024, "01", "São Paulo"]), json!([1, 2025, "10", null])]
     );
-    import(&weir, &["last", name, "--key", "id", "--text", "year"], "", 0);
+    assert_contains(
+        &import(&weir, &["last", name, "--key", "id"], "", 1),
+        "part-0.snappy.parquet and row 1 of year=2025/",
+    );
+    import(
+        &weir,
+        &["last", name, "--key", "id", "--text", "year", "--allow-duplicates"],
+        "",
+        0,
+    );
     assert_eq!(fields(&weir, "last", &["year"]), [json!(["2025"])]);
     // The two files are identical, but their rows get different generated keys.
     for _ in 0..2 {

@@ -72,7 +72,21 @@ fn an_equal_number_replaces_the_row_under_its_stored_key() {
         [r#"{"_key":"1","id":1.0}"#, r#"{"_key":"2.0","id":2}"#]
     );
 
-    import(&weir, &["u", "-", "--key", "id", "-c", "kv.key=int"], "id\n1\n1.0\n", 0);
+    for args in [
+        &["t", "-", "--key", "id"][..],
+        &["u", "-", "--key", "id", "-c", "kv.key=int"],
+    ] {
+        assert_contains(
+            &import(&weir, args, "id\n1\n1.0\n", 1),
+            "line 2 and line 3 have the same key",
+        );
+    }
+    import(
+        &weir,
+        &["u", "-", "--key", "id", "-c", "kv.key=int", "--allow-duplicates"],
+        "id\n1\n1.0\n",
+        0,
+    );
     assert_eq!(rows(&weir, "u"), [r#"{"_key":"1","id":1.0}"#]);
 }
 

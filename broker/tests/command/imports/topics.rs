@@ -64,17 +64,15 @@ fn every_record_is_exported_in_every_format() {
 }
 
 #[tokio::test]
-async fn an_open_transaction_ends_the_export_with_a_warning() {
+async fn an_open_transaction_fails_the_export() {
     let settings = ["--set", "transaction.state.log.num.partitions=1"];
     let weir = Weir::open(tempfile::tempdir().unwrap(), &settings);
     weir.ok(&["topic", "create", "t", "-p", "1"], "");
     weir.ok(&["produce", "t"], "before\n");
     crate::transactions::begin(&weir, "open").await;
     weir.ok(&["produce", "t"], "after\n");
-    let said = weir.cli(&["kv", "export", "t", "-"]);
-    assert_eq!(
-        records(said.out.lines()),
-        [json!({"_partition": 0, "_offset": 0, "_value": "before"})]
-    );
-    assert_contains(&said.err, "t has an open transaction");
+    // On a busy machine, another request can time out first.
+    let mut attempts = (1..=10).map(|seconds| weir.cli(&["kv", "export", "t", "-", "--timeout", &seconds.to_string()]));
+    let said = attempts.find(|said| said.err.contains("t-0 has an open transaction at offset 1"));
+    assert_eq!(said.map(|said| (said.code, said.out)), Some((Some(1), String::new())));
 }

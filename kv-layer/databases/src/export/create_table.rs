@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use files::columns::{EXPIRES, KEY, REST, VALUE};
+use files::columns::{DETAILS, EXPIRES, KEY, REST, VALUE};
 use files::{Field, Rows, quoted};
 use model::Values;
 
@@ -75,6 +75,7 @@ pub(crate) fn build_sql(
         (true, _) => (REST, dialect.type_of(Kind::Text)),
     });
     columns.push((EXPIRES, dialect.type_of(Kind::Integer)));
+    columns.extend(rows.has_details().then(|| (DETAILS, dialect.type_of(Kind::Text))));
 
     let columns = columns
         .iter()
@@ -105,7 +106,12 @@ fn typed_key(names: &[String], new_columns: &NewColumns, dialect: Dialect) -> Op
 
 /// Whether all keys fit these columns, stay distinct in them, and agree with the rows' fields.
 fn holds_all_keys(key: &[Column], rows: &mut Rows, dialect: Dialect, options: &WriteOptions) -> Result<bool> {
-    match Plan::new(Table::of_key(dialect, key.to_vec()), options).and_then(|plan| plan.validate_rows(rows)) {
+    // This table lacks the columns of the other fields.
+    let options = WriteOptions {
+        allows_loss: true,
+        ..options.clone()
+    };
+    match Plan::new(Table::of_key(dialect, key.to_vec()), &options).and_then(|plan| plan.validate_rows(rows)) {
         Err(Error::Wrong(_) | Error::Rows(files::Error::File(_))) => Ok(false),
         other => other.map(|_| true),
     }

@@ -3,6 +3,7 @@
 pub(crate) mod create_table;
 mod evolve;
 mod infer;
+mod leftovers;
 mod placeholder;
 mod plan;
 mod position;
@@ -36,6 +37,8 @@ pub struct Sink {
 /// How the written rows relate to the table's existing rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Extent {
+    /// Like `Rows`, but fail if the table would keep other rows, or values of fields that no row has.
+    Exact,
     /// Upsert: replace existing rows that have the same key.
     Rows,
     /// Replace the table's entire contents.
@@ -53,6 +56,8 @@ pub struct WriteOptions {
     pub keys: Vec<String>,
     /// Whether to upsert, replace everything, or apply changes.
     pub extent: Extent,
+    /// Whether a table without `_rest` may omit fields and round values.
+    pub allows_loss: bool,
     /// The target table's position before the rows were read.
     pub before: Option<Position>,
     /// The position to store with the rows, if any.
@@ -107,6 +112,9 @@ impl Sink {
         let (session, target) = (&mut self.session, &self.target);
         let positions = PositionStore::of(target);
         session.reconnect_if_idle(&target.address, Access::Write).await?;
+        if rows.has_details() && !options.allows_loss {
+            evolve::add_details_column(session, target).await?;
+        }
         let (mut needs, mut notes) = (None, BTreeSet::new());
         let (plan, creation) = match Table::describe(session, target).await? {
             Some(table) => {
@@ -142,7 +150,7 @@ impl Sink {
             positions.delete(session, options.before.take()).await?;
             session.execute_batch(creation).await?;
         }
-        // Row-level security makes an upsert fail, but a deletion would skip hidden rows.
+        // Row-level security makes an upsert fail, but a deletion or a count would skip hidden rows.
         if options.extent != Extent::Rows || options.after.is_some() {
             session.reject_row_security_filtering();
         }
@@ -187,6 +195,9 @@ impl Sink {
         // further ALTER TABLE.
         if plan.table.is_created_by_export() && written.rows > 0 {
             evolve::check_unchanged(session, target, &plan.table).await?;
+        }
+        if options.extent == Extent::Exact {
+            leftovers::check_none(session, &plan, written.rows).await?;
         }
         written.notes.append(&mut notes);
         if let Some(position) = &mut position {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 
-use files::columns::{self, EXPIRES, KEY, REST, VALUE};
+use files::columns::{self, DETAILS, EXPIRES, KEY, REST, VALUE};
 use files::{Field, Row, Rows, quoted};
 use model::columns::{ColumnType, Scalar, parse_decimal};
 use model::{KeyFormat, Values};
@@ -39,8 +39,10 @@ pub(super) struct Plan {
     by_name: HashMap<String, usize>,
     rest: Option<usize>,
     expires: Option<usize>,
+    details: Option<usize>,
     /// The `_value` column, if the values are raw bytes.
     value: Option<usize>,
+    allows_loss: bool,
 }
 
 /// A row's value for each column, or `None` if it has no such field.
@@ -56,11 +58,11 @@ impl Plan {
             Values::Json => None,
             Values::Bytes => Some(table.require_column(VALUE, "binary values")?),
         };
-        let (rest, expires) = (table.find_column(REST), table.find_column(EXPIRES));
+        let [rest, expires, details] = [REST, EXPIRES, DETAILS].map(|name| table.find_column(name));
         let before = options.before.as_ref().map(|position| &position.written_columns);
         let (mut by_name, mut written) = (HashMap::new(), Vec::new());
         for (at, column) in table.columns.iter().enumerate() {
-            let is_ours = key.contains(&at) || [rest, expires, value].contains(&Some(at));
+            let is_ours = key.contains(&at) || [rest, expires, details, value].contains(&Some(at));
             written
                 .push(is_ours || (!column.is_computed && before.is_some_and(|written| written.contains(&column.name))));
             if !columns::is_own(&column.name) {
@@ -90,7 +92,9 @@ impl Plan {
             by_name,
             rest,
             expires,
+            details,
             value,
+            allows_loss: options.allows_loss,
         })
     }
 
@@ -202,6 +206,9 @@ impl Plan {
             let cell = self.convert_for_column(&end, at).cell();
             cells[at] = Some(cell.ok_or_else(|| row_error(self.type_mismatch_message(end.as_bytes(), at)))?);
         }
+        if let Some(at) = self.details.filter(|_| !row.details.is_empty()) {
+            cells[at] = Some(Cell::Text(String::from_utf8_lossy(row.details).into_owned()));
+        }
         Ok(Some(cells))
     }
 
@@ -255,11 +262,15 @@ impl Plan {
                 notes.insert("further notices about fields are omitted".to_owned());
             }
         };
+        // Without `_rest`, what the columns do not hold is lost.
+        let is_strict = self.rest.is_none() && !self.allows_loss;
         for field in fields {
             let name = field.name().unwrap_or_default();
             let Some(at) = self.column_index(&name) else {
                 match self.rest {
                     Some(_) => note(&name, "has no column, and is stored in _rest"),
+                    None if field.value == "null" => {}
+                    None if is_strict => return Err(loss_error(&name, "has no column: add one")),
                     None => note(&name, "has no column, and is omitted"),
                 }
                 rest.push(*field);
@@ -274,10 +285,20 @@ impl Plan {
                     &name,
                     "has values that its column may round or truncate; _rest keeps the exact values",
                 ),
+                (Loss::Precision, None) if is_strict => {
+                    let (value, declared) = (quoted(field.value), &self.table.columns[at].declared);
+                    let problem = format!(
+                        "contains {value}, which type {declared} may round or truncate: change the column type"
+                    );
+                    return Err(loss_error(&name, &problem));
+                }
                 (Loss::Precision, None) => note(&name, "has values that its column may round or truncate"),
                 _ => {}
             }
             if cells[at].is_some() {
+                if is_strict {
+                    return Err(loss_error(&name, "has the same column as another field: rename one"));
+                }
                 note(&name, "has the same column as another field, and overwrites it");
             }
             let is_exact = matches!(fit, CellConversion::Exact(_));
@@ -386,6 +407,13 @@ impl Plan {
              row, or the column type"
         )
     }
+}
+
+fn loss_error(field: &str, problem: &str) -> String {
+    format!(
+        "field {} {problem}, or accept the loss with --allow-loss",
+        quoted(field)
+    )
 }
 
 /// Whether a field's value agrees with the key part for the same column.

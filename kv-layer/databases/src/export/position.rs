@@ -92,11 +92,7 @@ impl PositionStore {
         if Table::describe(session, &self.table).await?.is_none() {
             return Ok(None);
         }
-        let text = if session.dialect == Dialect::MySql {
-            "CHAR"
-        } else {
-            "TEXT"
-        };
+        let text = session.dialect.text_cast_type();
         let columns = COLUMNS.map(|(name, _)| format!("CAST({name} AS {text})")).join(", ");
         let sql = self.build_sql(&format!("SELECT {columns} FROM"), &format!("WHERE {KEY_COLUMN} = ?"));
         let rows = session.query(&sql, std::slice::from_ref(&self.name)).await?;

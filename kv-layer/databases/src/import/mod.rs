@@ -5,7 +5,7 @@ pub(crate) mod object;
 mod query;
 mod watermarks;
 
-use files::columns::{EXPIRES, KEY, VALUE};
+use files::columns::{DETAILS, EXPIRES, KEY, VALUE};
 use files::split::RecordLimit;
 use files::{At, Destination, Fallback, ImportOptions, Importer, Read, SourceColumn, quoted};
 use model::columns::Columns;
@@ -116,10 +116,12 @@ impl Source {
         mut options: ImportOptions,
     ) -> Result<Read> {
         let key = table.key_columns(&options.keys)?;
+        let has_key_format = matches!(&options.destination, Destination::New(given) if given.contains_key("kv.key"));
         fill_options(&mut options, table, &key);
         let limit = record_limit(&options);
         let sql = format!("{} {filter}", query::select_all(table, &key, limit.bytes()));
         let (mut importer, mut number) = (Importer::declaring(&options, self.given.as_ref())?, 0);
+        importer.is_key_format_inferred = !has_key_format;
         importer.add_source(self.source_columns(table, filter.is_empty(), &options)?);
         self.previous = Some(table.clone());
         let are_bytes: Vec<_> = table.columns.iter().map(|it| it.kind == Kind::Bytes).collect();
@@ -173,7 +175,8 @@ fn fill_options(options: &mut ImportOptions, table: &Table, key: &[usize]) {
     if parts != ["string"] {
         settings.entry("kv.key".to_owned()).or_insert_with(|| parts.join("/"));
     }
-    let is_value = |at: usize| key.contains(&at) || [VALUE, EXPIRES].contains(&table.columns[at].name.as_str());
+    let is_value =
+        |at: usize| key.contains(&at) || [VALUE, EXPIRES, DETAILS].contains(&table.columns[at].name.as_str());
     if table.find_column(VALUE).is_some() && (0..table.columns.len()).all(is_value) {
         settings
             .entry("kv.value".to_owned())

@@ -86,6 +86,7 @@ fn only_a_strict_table_gets_types_that_could_fail_a_later_export() {
             layout: Layout::of(&Settings::from([("kv.columns".into(), declared)]), 1).unwrap(),
             keys: ["a", "b", "c"].map(String::from).into(),
             extent: Extent::Rows,
+            allows_loss: false,
             before: None,
             after: None,
         };

@@ -19,9 +19,9 @@ fn target(folder: &Path) -> TableAddress {
 
 pub(super) fn spooled(mut spool: Spool, records: &[Record]) -> Rows {
     for (key, value) in records {
-        let (key, expires) = (key.as_bytes(), None);
+        let key = key.as_bytes();
         match value.as_deref().map(str::as_bytes) {
-            Some(value) => drop(spool.put(Row { key, value, expires }).unwrap()),
+            Some(value) => drop(spool.put(Row::new(key, value)).unwrap()),
             None => spool.delete(key).unwrap(),
         }
     }
@@ -75,6 +75,7 @@ async fn follow(folder: &Path, log: &[Record], before: Option<Position>, end: us
         layout: Layout::of(&Settings::new(), 1).unwrap(),
         keys: Vec::new(),
         extent,
+        allows_loss: false,
         before,
         after: Some(Position::new("t".into(), "id".into(), vec![end as i64], 0)),
     };

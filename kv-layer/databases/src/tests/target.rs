@@ -55,6 +55,7 @@ impl Target {
             layout: Layout::of(&Settings::from([("kv.columns".into(), self.columns.into())]), 1).unwrap(),
             keys: Vec::new(),
             extent,
+            allows_loss: false,
             before,
             after: Some(Position::new("t".into(), "id".into(), vec![0], 0)),
         };

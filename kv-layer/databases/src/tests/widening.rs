@@ -85,3 +85,17 @@ async fn never_alters_user_created_table() {
         .to_string();
     assert!(error.contains(r#"cannot store "19.99" in column "price""#), "{error}");
 }
+
+#[tokio::test]
+async fn user_created_table_neither_omits_nor_rounds_a_field() {
+    let mut target = Target::new("CREATE TABLE t (id TEXT PRIMARY KEY, n DOUBLE PRECISION)").await;
+    for (row, expected) in [
+        (r#"{"other":1}"#, r#"field "other" has no column"#),
+        (r#"{"n":9007199254740993}"#, r#"field "n" contains "9007199254740993""#),
+        (r#"{"n":1,"N":2}"#, "has the same column as another field"),
+    ] {
+        let error = target.put(&[("a", row)]).await.unwrap_err().to_string();
+        assert!(error.contains(expected) && error.contains("--allow-loss"), "{error}");
+    }
+    target.put(&[("a", r#"{"n":0.5,"other":null}"#)]).await.unwrap();
+}

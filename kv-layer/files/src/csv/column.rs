@@ -25,6 +25,13 @@ pub(super) struct ColumnProfile {
     not_numeric: ExampleCell,
     /// The first number such as `1.200`.
     ambiguous_point: ExampleCell,
+    /// Whether a cell such as `950` or `1.200` fits a column of whole numbers better than one of fractions.
+    suggests_thousands: bool,
+    /// The first number whose value depends on the notation: `1.200`, `1,200`, `1.234,5` or `1,234.5`.
+    grouped: ExampleCell,
+    /// Whether any cell is not a number with a decimal point, and whether any is not one with a decimal comma.
+    rules_out_point: bool,
+    rules_out_comma: bool,
     /// Whether a number such as `1.5` shows that points are decimal separators.
     has_decimal_point: bool,
     /// Whether a cell such as `1,5` shows that commas are decimal separators.
@@ -47,6 +54,8 @@ pub(super) struct Dialect {
     pub(super) decimal: Option<Decimal>,
     /// Whether any column has a decimal comma.
     pub(super) has_decimal_commas: bool,
+    /// Whether any numeric column has a decimal point.
+    pub(super) has_decimal_points: bool,
     pub(super) is_export: bool,
 }
 
@@ -116,7 +125,43 @@ impl ColumnProfile {
             keep(&mut self.bare_exponent, is_bare);
             self.has_decimal_point |= !is_ambiguous && trimmed.contains(&b'.');
             self.has_float |= !is_bare && trimmed.iter().any(|byte| matches!(byte, b'.' | b'e' | b'E'));
+            let has_point = trimmed.contains(&b'.');
+            self.suggests_thousands |= !has_point || trimmed.ends_with(b"0");
+            self.rules_out_comma |= has_point && !is_ambiguous;
+            keep(&mut self.grouped, is_ambiguous);
+        } else if decimal.is_none() && !(self.rules_out_point && self.rules_out_comma) {
+            let [point, comma] = [Decimal::Point, Decimal::Comma].map(|it| it.to_json(cell.trim_ascii()).is_some());
+            self.rules_out_point |= !point;
+            self.rules_out_comma |= !comma;
+            keep(
+                &mut self.grouped,
+                (point && comma) || (cell.contains('.') && cell.contains(',')),
+            );
         }
+    }
+
+    pub(super) fn shows_decimal_points(&self) -> bool {
+        self.has_decimal_point && self.not_number.is_none()
+    }
+
+    /// Fails if the column holds numbers, but the file does not show which notation they have.
+    fn check_notation(&self, name: &str, kind: Kind, dialect: Dialect) -> Result<()> {
+        // Where commas separate the cells, points are decimal unless something suggests otherwise.
+        let has_usual_points = dialect.separator == b','
+            && !dialect.has_decimal_commas
+            && (dialect.has_decimal_points || !self.suggests_thousands);
+        let example = match kind {
+            _ if dialect.decimal.is_some() || (dialect.is_export && dialect.separator == b',') => &None,
+            Kind::Number | Kind::Declared(_) if !self.has_decimal_point && !has_usual_points => &self.ambiguous_point,
+            Kind::Text if !(self.rules_out_point && self.rules_out_comma) => &self.grouped,
+            _ => &None,
+        };
+        let Some((at, cell)) = example else { return Ok(()) };
+        let name = quoted(name);
+        Err(at.error(format!(
+            "column {name} contains {cell}, whose value depends on the decimal separator: add --decimal comma for numbers such as \
+             1.234,5, --decimal point for 1,234.5, or --text {name} to keep the cells as text"
+        )))
     }
 
     /// Decides the column's type. `in_table` is the type of the same field in the existing table.
@@ -138,7 +183,10 @@ impl ColumnProfile {
             (Some(scalar), _) if scalar.is_number() => {
                 match self.has_misfit || self.not_number.is_none() || may_separate_thousands {
                     true => in_table.or(Some(FieldType::Number)),
-                    false => return Ok(Kind::Declared(scalar)),
+                    false => {
+                        let kind = Kind::Declared(scalar);
+                        return self.check_notation(name, kind, dialect).map(|()| kind);
+                    }
                 }
             }
             // The table's rows have times as numbers, and so have the cells.
@@ -146,8 +194,8 @@ impl ColumnProfile {
             (Some(scalar), _) if self.has_integer_time => return Ok(Kind::Time(scalar)),
             (Some(_), _) => return Ok(Kind::Text),
         };
-        let name = quoted(name);
         let (kind, reason) = self.infer_type(dialect, in_table == Some(FieldType::Number));
+        let (notation, name) = (self.check_notation(name, kind, dialect), quoted(name));
         let mismatch = match (in_table, kind) {
             (Some(FieldType::Text), Kind::Text) => return Ok(Kind::Text),
             (Some(FieldType::Text), _) => {
@@ -171,18 +219,8 @@ impl ColumnProfile {
                  the column with --text {name}"
             )));
         }
+        notation?;
         notes.extend(reason.map(|reason| format!("column {name} was read as text, {reason}")));
-        // Semicolons suggest a spreadsheet with decimal commas, where `1.200` is 1200. Other programs use semicolons
-        // too, so only warn.
-        if let Some((at, cell)) = &self.ambiguous_point
-            && kind == Kind::Number
-            && dialect.separator == b';'
-            && !self.has_decimal_point
-        {
-            notes.push(format!(
-                "periods in column {name} were read as decimal points; if the one in {cell} ({at}) separates thousands, use --decimal comma"
-            ));
-        }
         if kind == Kind::CommaNumber {
             notes.push(format!("commas in column {name} were read as decimal points"));
         }
@@ -198,12 +236,8 @@ impl ColumnProfile {
     /// Returns the type that all cells fit. If that is text although cells look like numbers, also returns the reason.
     fn infer_type(&self, dialect: Dialect, expects_numbers: bool) -> (Kind, Option<String>) {
         let kind = self.guess.kind(dialect.separator);
-        let reason = match (kind, &self.ambiguous_point, &self.bare_exponent, &self.not_number) {
-            (Kind::Number, Some((at, cell)), ..) if dialect.has_decimal_commas && !self.has_decimal_point => format!(
-                "since the file has decimal commas, so the point in {cell} ({at}) may separate thousands; {}",
-                dialect.notation_hint()
-            ),
-            (Kind::Number, _, Some((at, cell)), _) if !(self.has_float || expects_numbers || dialect.is_export) => {
+        let reason = match (kind, &self.bare_exponent, &self.not_number) {
+            (Kind::Number, Some((at, cell)), _) if !(self.has_float || expects_numbers || dialect.is_export) => {
                 format!("since {cell} ({at}) may be a code; write an exponent with its sign, as in 1e+5")
             }
             (Kind::Text, .., Some((at, cell)))

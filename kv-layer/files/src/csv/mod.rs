@@ -8,12 +8,14 @@ mod column;
 mod decimal;
 mod header;
 mod read;
+mod totals;
 mod write;
 
 pub use cell::needs_guard;
 pub use decimal::Decimal;
 pub(crate) use header::Header;
 pub(crate) use read::CsvReader;
+pub use totals::Totals;
 pub(crate) use write::{write, write_records};
 
 /// Header suffix that makes a column text and disables type inference.

@@ -6,8 +6,9 @@ use super::cell::{Kind, decode_text, is_integer_time, push_declared, unescape_fo
 use super::column::{ColumnProfile, Dialect};
 use super::decimal::Decimal;
 use super::header::{Column, Header, is_blank};
+use super::totals::{Totals, totals_label};
 use crate::columns::{KEY, KEY_BASE64, OFFSET, VALUE, VALUE_BASE64, is_own};
-use crate::error::INPUT_DESCRIPTION;
+use crate::error::{INPUT_DESCRIPTION, quoted};
 use crate::json::{ObjectBuilder, push_text};
 use crate::split::{self, Rows};
 use crate::text_file::TextFile;
@@ -20,6 +21,7 @@ pub(crate) struct CsvReader<'f> {
     head: Header,
     kinds: Vec<Kind>,
     decimal: Option<Decimal>,
+    totals: Option<Totals>,
 }
 
 impl<'f> CsvReader<'f> {
@@ -30,7 +32,7 @@ impl<'f> CsvReader<'f> {
         in_table: &FieldTypes,
         notes: &mut Vec<String>,
     ) -> Result<Option<Self>> {
-        let decimal = import.decimal;
+        let (decimal, totals) = (import.decimal, import.totals);
         let Some(head) = Header::read(file, import)? else {
             return Ok(None);
         };
@@ -55,9 +57,7 @@ impl<'f> CsvReader<'f> {
         head.cells
             .iter()
             .for_each(|cell| note_encoding(At::Line(head.line), cell));
-        let mut sums = None;
-        each_row(file, &head, |at, cells| {
-            sums = (!head.is_export && is_totals_row(cells)).then_some(at);
+        let skipped = each_row(file, &head, totals, |at, cells| {
             for (cell, profile) in cells.iter().zip(&mut profile) {
                 note_encoding(at, cell);
                 profile.observe(at, &decode_text(cell), decimal);
@@ -73,13 +73,14 @@ impl<'f> CsvReader<'f> {
             )),
             (None, _) => {}
         }
-        notes.extend(sums.map(|at| format!("{at} looks like a totals line, but was imported as a row")));
+        notes.extend((skipped > 0).then(|| format!("rows of totals that were skipped: {skipped}")));
         let kinds = column_kinds(&head, &profile, in_table, decimal, notes)?;
         Ok(Some(CsvReader {
             file,
             head,
             kinds,
             decimal,
+            totals,
         }))
     }
 
@@ -94,7 +95,7 @@ impl<'f> CsvReader<'f> {
         // Exclude topic exports, which have `_offset`: there, `_value` is empty in every row whose value is a JSON
         // object.
         let has_byte_values = head.is_export && head.columns.iter().all(|column| column.name != OFFSET);
-        each_row(self.file, head, |at, cells| {
+        each_row(self.file, head, self.totals, |at, cells| {
             object.clear();
             for ((cell, column), kind) in cells.iter().zip(&head.columns).zip(&self.kinds) {
                 let is_trimmed = head.is_padded || *kind != Kind::Text;
@@ -120,6 +121,7 @@ impl<'f> CsvReader<'f> {
             }
             visit(at, object.close())
         })
+        .map(drop)
     }
 }
 
@@ -138,6 +140,7 @@ fn column_kinds(
         separator: head.separator,
         decimal,
         has_decimal_commas: head.columns.iter().zip(profile).any(shows_commas),
+        has_decimal_points: profile.iter().any(ColumnProfile::shows_decimal_points),
         is_export: head.is_export,
     };
     let kinds = head.columns.iter().zip(profile).map(|(column, profile)| {
@@ -150,15 +153,14 @@ fn column_kinds(
     kinds.collect()
 }
 
-/// Detects a totals row, with which spreadsheets often end.
-fn is_totals_row(cells: &[Bytes]) -> bool {
-    let first = cells.iter().map(|cell| cell.trim_ascii()).find(|cell| !cell.is_empty());
-    let words = ["total", "totals", "grand total", "sum"];
-    first.is_some_and(|first| words.iter().any(|word| first.eq_ignore_ascii_case(word.as_bytes())))
-}
-
-/// Calls `visit` for each data row, after checking its number of cells.
-fn each_row(file: &TextFile<'_>, head: &Header, mut visit: impl FnMut(At, &[Bytes]) -> Result<()>) -> Result<()> {
+/// Calls `visit` for each data row, after checking its number of cells. Returns how many rows of totals it has skipped.
+fn each_row(
+    file: &TextFile<'_>,
+    head: &Header,
+    totals: Option<Totals>,
+    mut visit: impl FnMut(At, &[Bytes]) -> Result<()>,
+) -> Result<u64> {
+    let (finds_totals, mut skipped) = (totals.map_or(!head.is_export, |it| it == Totals::Skip), 0);
     let rows = Rows::new(head.separator, INPUT_DESCRIPTION);
     let (mut rows, mut whole) = (rows.with_unchecked_lines(head.line), Vec::new());
     // Rows need no cells for the header's trailing empty columns.
@@ -174,6 +176,16 @@ fn each_row(file: &TextFile<'_>, head: &Header, mut visit: impl FnMut(At, &[Byte
                 continue;
             }
             let at = At::Line(line);
+            if finds_totals && let Some(label) = totals_label(&cells) {
+                if totals.is_none() {
+                    return Err(at.error(format!(
+                        "{} may label a row of totals: leave out such rows with --totals skip, or import them with --totals keep",
+                        quoted(&*decode_text(label))
+                    )));
+                }
+                skipped += 1;
+                continue;
+            }
             if cells.len() < needed || !is_blank(cells.get(count..).unwrap_or_default()) {
                 return Err(at.error(format!(
                     "found {} cells, but the header on line {} has {needed} columns: add the missing cells, or quote cells that \
@@ -189,5 +201,6 @@ fn each_row(file: &TextFile<'_>, head: &Header, mut visit: impl FnMut(At, &[Byte
             visit(at, &cells)?;
         }
         outcome.map_err(Error::File)
-    })
+    })?;
+    Ok(skipped)
 }

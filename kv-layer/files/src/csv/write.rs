@@ -7,7 +7,7 @@ use model::Values;
 
 use super::TEXT_SUFFIX;
 use super::cell::{Kind, TypeGuess, needs_guard};
-use crate::columns::{self, EXPIRES, KEY, KEY_BASE64, REST, VALUE, VALUE_BASE64};
+use crate::columns::{self, DETAILS, EXPIRES, KEY, KEY_BASE64, REST, VALUE, VALUE_BASE64};
 use crate::json::{FieldName, FieldNameTable, ObjectBuilder, Scanner, Text, is_utf_8};
 use crate::records::LEADING_COLUMNS;
 use crate::{Result, Row, Rows};
@@ -63,6 +63,7 @@ struct CsvWriter {
     has_binary_values: bool,
     has_expiry: bool,
     has_rest: bool,
+    has_details: bool,
     rest: ObjectBuilder,
     scratch: Vec<u8>,
 }
@@ -140,6 +141,7 @@ impl CsvWriter {
         self.has_binary_keys |= row.key.is_empty() || !is_utf_8(row.key);
         self.has_binary_values |= values == Values::Bytes && !is_utf_8(row.value);
         self.has_expiry |= row.expires.is_some();
+        self.has_details |= !row.details.is_empty();
         Some(())
     }
 
@@ -217,6 +219,7 @@ impl CsvWriter {
         }));
         names.extend(self.has_expiry.then(|| own(EXPIRES)));
         names.extend(self.has_rest.then(|| own(REST)));
+        names.extend(self.has_details.then(|| own(DETAILS)));
         for name in names {
             push_text(name.as_bytes(), line);
             line.push(b',');
@@ -275,6 +278,10 @@ impl CsvWriter {
             if !self.rest.is_empty() {
                 push_cell(b"", self.rest.close(), line);
             }
+        }
+        if self.has_details {
+            line.push(b',');
+            push_cell(b"", row.details, line);
         }
         line.push(b'\n');
         Ok(())

@@ -28,6 +28,7 @@ impl FileImport {
         importer.in_table = in_table;
         let (mut notes, mut noted, mut in_both) = (Vec::new(), HashSet::new(), BTreeSet::new());
         for (number, (path, mut fields)) in paths.iter().zip(partitions).enumerate() {
+            importer.read.positions.add_file(importer.read.count, path);
             let mut read_file = || {
                 let file = open(path)?;
                 importer.generated = self.generated_keys(&file, path)?;
@@ -78,7 +79,7 @@ pub(super) fn read_rows(
         (None, None) => {}
     }
     let mut extended = ObjectBuilder::default();
-    let notes = file.read(limit, |at, object| {
+    file.read(limit, |at, object| {
         if fields.is_empty() {
             return importer.take(at, object);
         }
@@ -88,7 +89,5 @@ pub(super) fn read_rows(
             extended.begin_field(name).extend_from_slice(value);
         }
         importer.take(at, extended.close())
-    })?;
-    importer.read.notes.extend(notes);
-    Ok(())
+    })
 }

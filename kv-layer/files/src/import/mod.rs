@@ -2,6 +2,7 @@
 //! extracts the key and value.
 
 mod declaration;
+mod duplicates;
 mod folder;
 mod generated_keys;
 mod hive;
@@ -16,19 +17,24 @@ use std::path::PathBuf;
 
 use declaration::Declaration;
 pub use declaration::{Fallback, SourceColumn};
+pub use duplicates::Positions;
 use generated_keys::GeneratedKeys;
 pub(crate) use key_spellings::KeyPart;
 pub use key_spellings::KeySpellings;
+use model::MIN_EXPIRY_MS;
 use model::columns::Columns;
 use row_builder::RowBuilder;
 pub use stream::copy_stream;
 
+use crate::columns::EXPIRES;
 use crate::csv::{CsvReader, Header};
-use crate::layout::{KEY_SETTING, declared_columns};
+use crate::details::is_exempt_from_ttl;
+use crate::layout::{KEY_SETTING, TTL_SETTING, declared_columns};
 use crate::split::RecordLimit;
 use crate::text_file::TextFile;
 use crate::{
-    At, Charset, Decimal, Error, FieldTypes, Format, Layout, Origin, Result, Settings, Spool, json_lines, parquet,
+    At, Charset, Decimal, Details, Error, FieldTypes, Format, Layout, Origin, Result, Row, Settings, Spool, Totals,
+    json_lines, parquet,
 };
 
 /// Number of leading bytes used to detect the format.
@@ -68,6 +74,8 @@ pub struct FileImport {
     pub options: ImportOptions,
     /// The decimal separator of CSV; by default it is detected.
     pub decimal: Option<Decimal>,
+    /// What to do with rows of totals in CSV; by default they are an error.
+    pub totals: Option<Totals>,
     /// The encoding of CSV or JSON; by default it is detected.
     pub charset: Option<Charset>,
     /// Keys are derived from the file's content and the row's number. [`ImportOptions::keys`] must be empty.
@@ -92,6 +100,9 @@ pub struct Read {
     pub spool: Spool,
     /// Number of rows, including those that a later row with the same key replaces.
     pub count: u64,
+    pub positions: Positions,
+    /// Whether any row has [`Details::encoded`], so that it comes from a table with schemas.
+    pub has_encoded_values: bool,
     /// Number of rows that were skipped because they have expired.
     pub ended: u64,
     /// Metadata of the table that the file was exported from.
@@ -134,6 +145,7 @@ impl FileImport {
         FileImport {
             options,
             decimal: None,
+            totals: None,
             charset: None,
             generates_keys: false,
             columns: None,
@@ -144,9 +156,9 @@ impl FileImport {
     pub fn read(&self, file: File, in_table: FieldTypes) -> Result<Read> {
         let options = &self.options;
         let format = format_of(&file, options)?;
-        if format != Format::Csv && (!options.texts.is_empty() || options.separator.is_some() || self.decimal.is_some())
-        {
-            bail!("--text, --separator and --decimal apply only to CSV files");
+        let has_csv_options = options.separator.is_some() || self.decimal.is_some() || self.totals.is_some();
+        if format != Format::Csv && (has_csv_options || !options.texts.is_empty()) {
+            bail!("--text, --separator, --decimal and --totals apply only to CSV files");
         }
         if format == Format::Parquet && self.charset.is_some() {
             bail!("--encoding applies only to CSV and JSON files");
@@ -220,8 +232,15 @@ pub struct Importer<'r> {
     builder: Option<RowBuilder>,
     /// The existing table's field types. A mismatch produces a warning.
     in_table: FieldTypes,
+    given: Option<Columns>,
     declaration: Declaration,
     is_csv: bool,
+    /// Whether the `kv.key` of a new table was derived from the source's columns, and not chosen by the user.
+    pub is_key_format_inferred: bool,
+    /// The `kv.ttl.ms` of the destination.
+    ttl_ms: Option<i64>,
+    /// The write time of rows in a snapshot that has a `kv.ttl.ms`, but no timestamps.
+    default_timestamp: Option<i64>,
     read: Read,
 }
 
@@ -236,7 +255,11 @@ impl<'r> Importer<'r> {
     pub fn declaring(options: &'r ImportOptions, given: Option<&Columns>) -> Result<Self> {
         Ok(Importer {
             declaration: Declaration::new(&options.destination, given)?,
+            given: given.cloned(),
             is_csv: false,
+            is_key_format_inferred: false,
+            ttl_ms: None,
+            default_timestamp: None,
             options,
             keys: options.keys.clone(),
             generated: None,
@@ -245,6 +268,8 @@ impl<'r> Importer<'r> {
             read: Read {
                 spool: Spool::new(&options.folder, options.now_ms)?,
                 count: 0,
+                positions: Positions::default(),
+                has_encoded_values: false,
                 ended: 0,
                 origin: None,
                 missing: 0,
@@ -303,14 +328,42 @@ impl<'r> Importer<'r> {
             read.notes
                 .extend(conflicts.map(|conflict| format!("{at}: {conflict}; the file's values were kept")));
         }
-        match read.spool.put(row)? {
-            true => read.count += 1,
-            false => read.ended += 1,
+        let mut details = Details::parse(row.details).map_err(|problem| at.error(problem))?;
+        read.has_encoded_values |= details.encoded.is_some();
+        let completed;
+        let row = match (details.timestamp.or(row.expires), self.default_timestamp) {
+            (None, Some(timestamp)) if !is_exempt_from_ttl(row.key) => {
+                details.timestamp = Some(timestamp);
+                completed = details.to_json();
+                Row {
+                    details: &completed,
+                    ..row
+                }
+            }
+            _ => row,
+        };
+        let has_expired = row.expires.is_none() && details.has_expired(self.ttl_ms, self.options.now_ms);
+        if !has_expired && read.spool.put(row)? {
+            read.positions.add_row(read.count, at);
+            read.count += 1;
+            return Ok(());
         }
-        Ok(())
+        read.ended += 1;
+        match row.expires.filter(|expiry| *expiry < MIN_EXPIRY_MS) {
+            Some(expiry) => Err(at.error(format!(
+                "{EXPIRES} is {expiry}, which is before September 2001, so the row would be lost: use milliseconds since 1970, \
+                 not seconds, or leave it empty"
+            ))),
+            None => Ok(()),
+        }
     }
 
     fn start(&mut self, first_row: &[u8]) -> Result<RowBuilder> {
+        let details = row_builder::details_of(first_row);
+        if details.encoded.is_some() && self.read.origin.is_none() {
+            // The schemas declare the columns, whatever types the source has given them.
+            self.declaration = Declaration::new(&self.options.destination, self.given.as_ref())?;
+        }
         let lacks_keys = self.keys.is_empty() && self.generated.is_none();
         let is_bytes = lacks_keys && row_builder::is_bytes_row(first_row);
         if lacks_keys && !row_builder::has_key_column(first_row) {
@@ -318,11 +371,31 @@ impl<'r> Importer<'r> {
         }
         self.declare_key()?;
         self.read.settings = self.settings(is_bytes);
+        self.inherit_settings(details);
         self.declaration.sync(&mut self.read.settings);
         let (layout, origin) = (Layout::of(&self.read.settings, 1)?, self.read.origin.as_ref());
         settings::check_value_format(&layout, origin, is_bytes)?;
+        self.ttl_ms = layout.ttl_ms;
+        let has_ttl = |origin: &&Origin| Layout::of(&origin.settings, 1).is_ok_and(|it| it.ttl_ms.is_some());
+        self.default_timestamp = origin.filter(has_ttl).map(|origin| origin.taken_ms);
         let exported = origin.map(|it| declared_columns(&it.settings)).unwrap_or_default();
         Ok(RowBuilder::new(layout, self.keys.clone(), exported))
+    }
+
+    /// Gives a new table the settings that a row's details record, unless the user has chosen others.
+    fn inherit_settings(&mut self, details: Details) {
+        let Destination::New(given) = &self.options.destination else {
+            return;
+        };
+        let is_chosen = given.contains_key(KEY_SETTING) && !self.is_key_format_inferred;
+        let keeps_keys = self.keys.is_empty() && self.generated.is_none();
+        let settings = &mut self.read.settings;
+        if let Some(format) = details.key.filter(|_| keeps_keys && !is_chosen) {
+            settings.insert(KEY_SETTING.to_owned(), format);
+        }
+        if let Some(ttl_ms) = details.ttl {
+            settings.entry(TTL_SETTING.to_owned()).or_insert(ttl_ms.to_string());
+        }
     }
 
     fn declare_key(&mut self) -> Result<()> {

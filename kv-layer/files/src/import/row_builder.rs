@@ -9,10 +9,10 @@ use model::{KEY_LIMIT, Values};
 use serde_json::Value;
 
 use super::KeyPart;
-use crate::columns::{self, EXPIRES, KEY, KEY_BASE64, REST, VALUE, VALUE_BASE64};
+use crate::columns::{self, DETAILS, EXPIRES, KEY, KEY_BASE64, REST, VALUE, VALUE_BASE64};
 use crate::error::{listed, quoted};
 use crate::json::{self, Number, ObjectBuilder, Text};
-use crate::{Layout, Row};
+use crate::{Details, Layout, Row};
 
 /// Minimum size of a one-record batch, excluding the key and value.
 const BATCH_OVERHEAD_BYTES: usize = 68;
@@ -32,6 +32,7 @@ pub(super) struct RowBuilder {
     key: Vec<u8>,
     object: ObjectBuilder,
     bytes: Vec<u8>,
+    details: Vec<u8>,
 }
 
 /// An object's fields, split into reserved columns and value fields. A reserved column that is `null` counts as absent.
@@ -57,6 +58,12 @@ pub(super) fn has_key_column(object: &[u8]) -> bool {
     found
 }
 
+/// The details in an object's column, or none if they are invalid.
+pub(super) fn details_of(object: &[u8]) -> Details {
+    let json = find_in_object(object, DETAILS).map(rest_object);
+    json.and_then(|json| Details::parse(&json).ok()).unwrap_or_default()
+}
+
 impl RowBuilder {
     pub(super) fn new(layout: Layout, keys: Vec<String>, exported: Columns) -> Self {
         let format = layout.keys.to_string();
@@ -70,6 +77,7 @@ impl RowBuilder {
             key: Vec::new(),
             object: ObjectBuilder::default(),
             bytes: Vec::new(),
+            details: Vec::new(),
         }
     }
 
@@ -141,7 +149,11 @@ impl RowBuilder {
             ));
         }
         debug_assert!(self.layout.is_value(value), "the table would reject a validated row");
+        self.details.clear();
+        self.details
+            .extend_from_slice(&parts.get(DETAILS).map(rest_object).unwrap_or_default());
         Ok(Row {
+            details: &self.details,
             key: &self.key,
             value,
             expires: parts.get(EXPIRES).map(parse_expiry).transpose()?,
@@ -313,7 +325,7 @@ fn find_in_object<'a>(object: &'a [u8], path: &str) -> Option<&'a [u8]> {
     find_field(&fields, path)
 }
 
-/// A tool without a JSON type may have turned `_rest` into a string.
+/// A tool without a JSON type may have turned `_rest` or the details into a string.
 fn rest_object(rest: &[u8]) -> Cow<'_, [u8]> {
     match Text::of(rest).and_then(Text::to_str) {
         Some(text) => Cow::Owned(text.into_owned().into_bytes()),

@@ -38,8 +38,6 @@ pub(super) struct ColumnCursor {
     level: usize,
     value: usize,
     batch_bytes: Arc<AtomicUsize>,
-    /// Whether a value so far was NaN.
-    pub(super) has_nan: bool,
 }
 
 impl ColumnCursor {
@@ -74,7 +72,6 @@ impl ColumnCursor {
             level: 0,
             value: 0,
             batch_bytes,
-            has_nan: false,
         }
     }
 
@@ -126,11 +123,6 @@ impl ColumnCursor {
         let is_present = self.definition_level()? == self.max_def_level;
         (self.level, self.value) = (self.level + 1, self.value + 1);
         let value = self.values.get(self.value - 1).filter(|_| is_present);
-        self.has_nan |= match value {
-            Some(RawValue::Double(float)) => float.is_nan(),
-            Some(RawValue::Float(float)) => float.is_nan(),
-            _ => false,
-        };
         value.ok_or_else(|| CORRUPT_MESSAGE.to_owned())
     }
 }

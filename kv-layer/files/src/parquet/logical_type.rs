@@ -215,13 +215,12 @@ pub(super) fn trim_fraction(out: &mut Vec<u8>, start: usize, min_digits: Option<
     out.splice(from..end, std::iter::repeat_n(b'0', zeros));
 }
 
-/// JSON has only finite numbers, so infinities become strings. NaN becomes `null`, because pandas uses it for missing
-/// values.
+/// JSON has only finite numbers, so the others become strings.
 fn float_to_json(float: impl Into<f64> + std::fmt::Debug + Copy) -> String {
     match float.into() {
         f64::INFINITY => "\"Infinity\"".to_owned(),
         f64::NEG_INFINITY => "\"-Infinity\"".to_owned(),
-        wide if wide.is_nan() => "null".to_owned(),
+        wide if wide.is_nan() => "\"NaN\"".to_owned(),
         _ => format!("{float:?}"),
     }
 }

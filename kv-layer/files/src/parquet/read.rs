@@ -1,6 +1,5 @@
 //! Reads Parquet files from any writer.
 
-use std::collections::BTreeSet;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
@@ -14,7 +13,6 @@ use super::assemble::Node;
 use super::budget::{CheckedFile, PageMemoryLimit, varint};
 use super::column_reader::ColumnCursor;
 use super::{FORMAT_HINTS_KEY, JsonFormatHints, ORIGIN_KEY, SKIPPED_ROWS_KEY, checksum};
-use crate::error::listed;
 use crate::split::RecordLimit;
 use crate::{At, Error, Origin, Result};
 
@@ -73,16 +71,12 @@ impl Reader {
         schema.get_fields().iter().any(|field| field.name() == name)
     }
 
-    /// Passes each row to `visit` as a JSON object, and returns notes for the user.
-    pub(crate) fn read(
-        &self,
-        page_limit: RecordLimit,
-        mut visit: impl FnMut(At, &[u8]) -> Result<()>,
-    ) -> Result<Vec<String>> {
+    /// Passes each row to `visit` as a JSON object.
+    pub(crate) fn read(&self, page_limit: RecordLimit, mut visit: impl FnMut(At, &[u8]) -> Result<()>) -> Result<()> {
         self.1.set(page_limit);
         let schema = self.0.metadata().file_metadata().schema();
         let root = Node::plan_root(schema, &self.metadata_entry(FORMAT_HINTS_KEY)?.unwrap_or_default())?;
-        let (mut row, mut object, mut with_nan) = (0, Vec::new(), BTreeSet::new());
+        let (mut row, mut object) = (0, Vec::new());
         for number in 0..self.0.num_row_groups() {
             let group = self.0.get_row_group(number)?;
             let mut codecs = group.metadata().columns().iter().map(|column| column.compression());
@@ -105,12 +99,6 @@ impl Reader {
                     .map_err(|problem| At::Row(row).error(self.1.exceeded_message().unwrap_or(problem)))?;
                 visit(At::Row(row), &object)?;
             }
-            let columns = leaves.iter().zip(group.metadata().columns());
-            with_nan.extend(
-                columns
-                    .filter(|(leaf, _)| leaf.has_nan)
-                    .map(|(_, it)| it.column_path().string()),
-            );
             // An empty row group may have invalid page offsets.
             if group.metadata().num_rows() != 0 {
                 leaves
@@ -124,8 +112,7 @@ impl Reader {
             declared if declared > row as i64 => {
                 bail!("the file is corrupt (it declares {declared} rows, but contains {row}): export it again")
             }
-            _ if with_nan.is_empty() => Ok(Vec::new()),
-            _ => Ok(vec![format!("NaN was imported as null in {}", listed(with_nan))]),
+            _ => Ok(()),
         }
     }
 

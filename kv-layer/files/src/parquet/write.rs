@@ -14,7 +14,7 @@ use super::checksum::{CREATED_BY, ChecksumWriter};
 use super::infer::InferredSchema;
 use super::shred::{Nesting, RowGroup, StructShredder, dedup_fields};
 use super::{FORMAT_HINTS_KEY, ORIGIN_KEY, SKIPPED_ROWS_KEY, declared};
-use crate::columns::{EXPIRES, KEY, REST, TIMESTAMP, VALUE};
+use crate::columns::{DETAILS, EXPIRES, KEY, REST, TIMESTAMP, VALUE};
 use crate::json::{Number, ObjectBuilder, Scanner, is_utf_8};
 use crate::parquet_writer::{self, ColumnBuffer, ColumnType, ROW_GROUP_BYTES};
 use crate::records::LEADING_COLUMNS;
@@ -108,6 +108,7 @@ struct RowProfile {
     has_binary_keys: bool,
     has_binary_values: bool,
     has_expiry: bool,
+    has_details: bool,
 }
 
 impl RowProfile {
@@ -128,6 +129,7 @@ impl RowProfile {
             false => self.has_binary_keys |= !is_utf_8(row.key),
         }
         self.has_expiry |= row.expires.is_some();
+        self.has_details |= !row.details.is_empty();
         match layout.values {
             Values::Json => self.schema.observe(row.value)?,
             Values::Bytes => self.has_binary_values |= !is_utf_8(row.value),
@@ -136,7 +138,8 @@ impl RowProfile {
     }
 }
 
-/// Buffers the current row group. The columns are the key, the value's fields, `_expires` and `_rest`, in that order.
+/// Buffers the current row group. The columns are the key, the value's fields, `_expires`, `_rest` and the details, in
+/// that order.
 struct RowGroupWriter {
     group: RowGroup,
     /// `None` if the rows' keys are not written.
@@ -145,6 +148,7 @@ struct RowGroupWriter {
     fields: Option<StructShredder>,
     expires: Option<usize>,
     rest: Option<usize>,
+    details: Option<usize>,
     /// A buffer for removing duplicate fields, if any row has them.
     dedup_buffer: Option<ObjectBuilder>,
     rows: usize,
@@ -177,12 +181,16 @@ impl RowGroupWriter {
             .has_expiry
             .then(|| add_column(ColumnType::TimestampMillis, EXPIRES, &mut group, &mut schema));
         let rest = has_rest.then(|| add_column(ColumnType::Json, REST, &mut group, &mut schema));
+        let details = profile
+            .has_details
+            .then(|| add_column(ColumnType::Json, DETAILS, &mut group, &mut schema));
         let table = RowGroupWriter {
             group,
             key,
             fields,
             expires: end.transpose()?,
             rest: rest.transpose()?,
+            details: details.transpose()?,
             dedup_buffer: profile.schema.findings.has_duplicates.then(ObjectBuilder::default),
             rows: 0,
             bytes: 0,
@@ -214,8 +222,13 @@ impl RowGroupWriter {
             (Some(rest), true) => _ = group.columns[rest].level(0, 0),
             (rest, false) => group.columns[rest?].level(1, 0).push_bytes(group.rest.close()),
         }
+        match (self.details, row.details) {
+            (None, _) => {}
+            (Some(at), []) => _ = group.columns[at].level(0, 0),
+            (Some(at), details) => group.columns[at].level(1, 0).push_bytes(details),
+        }
         self.rows += 1;
-        self.bytes += row.key.len() + row.value.len();
+        self.bytes += row.key.len() + row.value.len() + row.details.len();
         Some(())
     }
 

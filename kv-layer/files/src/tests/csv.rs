@@ -1,7 +1,7 @@
 //! Import of real-world CSV variants, and spreadsheet-safe export.
 
-use super::{exported, file_of, lines, lines_of, options};
-use crate::{Decimal, FieldTypes, Format, ImportOptions, Settings, read_with_types};
+use super::{exported, file_of, imported, lines, lines_of, options};
+use crate::{Decimal, FieldTypes, FileImport, Format, ImportOptions, Settings, Totals, read_with_types};
 
 const PLAIN: &str = "id,name,zip,price,vip\n1,Zoë €,01234,1.5,TRUE\n2,\"B, \"\"o\"\"\",12345,,false\n";
 const ROWS: [&str; 2] = [
@@ -48,21 +48,14 @@ fn csv_dialects_and_encodings_give_same_rows() {
 }
 
 #[test]
-fn ambiguous_numbers_stay_text_with_warning() {
-    let (rows, notes) = lines("id;n\n1;1,500\n2;7\n", &options(&["id"])).unwrap();
-    assert_eq!(rows, [r#"1 {"id":1,"n":"1,500"}"#, r#"2 {"id":2,"n":"7"}"#]);
-    assert!(
-        notes.contains("\"n\" was read as text") && notes.contains("line 2 contains \"1,500\""),
+fn amounts_and_codes_stay_text() {
+    let (rows, notes) = lines("id,b,c,d\n1,(7),31.01.2024,007\n", &options(&["id"])).unwrap();
+    assert_eq!(rows, [r#"1 {"id":1,"b":"(7)","c":"31.01.2024","d":"007"}"#]);
+    assert_eq!(
+        ["\"b\"", "\"c\"", "\"d\""].map(|part| notes.contains(part)),
+        [true, false, false],
         "{notes}"
     );
-    let notes = lines(
-        "id,a,b,c,d\n1,\"1,234.5\",(7),31.01.2024,007\nTotal,,,,\n",
-        &options(&["id"]),
-    )
-    .unwrap()
-    .1;
-    let told = ["\"a\"", "\"b\"", "\"c\"", "\"d\"", "line 3 looks like a totals line"].map(|part| notes.contains(part));
-    assert_eq!(told, [true, true, false, false, true], "{notes}");
     let as_text = ImportOptions {
         texts: vec!["id".to_owned()],
         ..options(&["id"])
@@ -74,39 +67,90 @@ fn ambiguous_numbers_stay_text_with_warning() {
 }
 
 #[test]
-fn a_point_that_may_separate_thousands_is_not_read_as_a_decimal_point() {
-    let read = |text: &str| lines(text, &options(&["id"])).unwrap();
-    for separator in [";", "\t"] {
-        let (rows, notes) = read(&"id;qty;price\na;950;1,5\nb;1.200;2,75\n".replace(';', separator));
-        assert_eq!(rows[1], r#"b {"id":"b","qty":"1.200","price":2.75}"#);
-        assert!(
-            notes.contains("\"qty\" was read as text") && notes.contains("line 3"),
-            "{notes}"
-        );
-    }
+fn a_number_whose_value_depends_on_the_notation_is_an_error() {
     for separator in [",", ";", "\t", "|"] {
-        for price in ["1,5", "0,125", "1.234,50", "1.234,500", "-1 234,5", "12,50 €"] {
-            let text = format!("id;qty;price\na;950;\"{price}\"\nb;1.200;n/a\n").replace(';', separator);
-            let (rows, notes) = read(&text);
-            assert_eq!(rows[1], r#"b {"id":"b","qty":"1.200","price":"n/a"}"#, "{text}");
+        for (first, cell, other) in [
+            ("950", "1.200", "x"),
+            ("950", "1.234", "x"),
+            ("3.450", "3.450", "x"),
+            ("", "1.234", "2,75"),
+            ("", "1.234", "12,50 €"),
+            ("7", "1,500", "x"),
+            ("1,5", "1.200", "x"),
+            ("12,50", "1.234,50", "x"),
+            ("12.5", "1,234.50", "x"),
+        ] {
+            let text = format!("id;n;other\na;\"{first}\";\nb;\"{cell}\";\"{other}\"\n").replace(';', separator);
+            let problem = lines(&text, &options(&["id"])).unwrap_err();
+            let line = if first == cell { 2 } else { 3 };
             assert!(
-                notes.contains("\"qty\" was read as text") && notes.contains("--decimal"),
-                "{notes}"
+                problem.starts_with(&format!("line {line}: column \"n\" contains \"{cell}\""))
+                    && problem.contains("--decimal comma"),
+                "{text}{problem}"
             );
         }
     }
+    assert!(lines("id;lat\na;59.913\n", &options(&["id"])).is_err());
+}
+
+#[test]
+fn rows_of_totals_need_a_decision() {
+    for label in [
+        "Total",
+        "TOTAL:",
+        "Summe",
+        "Gesamtergebnis",
+        "North Total",
+        "Total (EUR)",
+        "合計",
+    ] {
+        let text = format!("item,n\ntea,1\n{label},1.000\nTotal Recall,2\n");
+        let read = |totals| {
+            let mut import = FileImport::new(options(&["item"]));
+            (import.totals, import.decimal) = (totals, (totals == Some(Totals::Keep)).then_some(Decimal::Comma));
+            lines_of(import.read(file_of(text.as_bytes()), FieldTypes::default()))
+        };
+        let problem = read(None).unwrap_err();
+        assert!(
+            problem.starts_with(&format!("line 3: \"{label}\"")) && problem.contains("--totals skip"),
+            "{problem}"
+        );
+        assert_eq!(
+            read(Some(Totals::Skip)).unwrap().0,
+            [
+                r#"tea {"item":"tea","n":1}"#,
+                r#"Total Recall {"item":"Total Recall","n":2}"#
+            ]
+        );
+        assert_eq!(read(Some(Totals::Keep)).unwrap().0.len(), 3);
+    }
+}
+
+#[test]
+fn duplicate_keys_are_named_by_their_lines() {
+    let read = imported(b"Title\nid,n\na,1\n\nb,\"x\ny\"\nc,3\nd,4\nb,5\n", &options(&["id"])).unwrap();
+    let problem = read.positions.reject_duplicates(&mut read.spool.finish().unwrap());
+    let problem = problem.unwrap_err().to_string();
+    assert!(
+        problem.starts_with("line 5 and line 9 have the same key, \"b\""),
+        "{problem}"
+    );
+}
+
+#[test]
+fn a_point_is_decimal_if_the_file_shows_it() {
     for text in [
         "id,n\na,1.125\n",
-        "id\tn\na\t1.125\n",
+        "id,n,m\na,1.125,0.5\nb,7,\n",
         "id;n\na;1.125\nb;0.125\n",
-        "id;n\na;1.125\nb;2.5\n",
+        "id\tn\na\t1.125\nb\t2.5\n",
     ] {
-        let (rows, notes) = read(text);
-        assert_eq!((&*rows[0], &*notes), (r#"a {"id":"a","n":1.125}"#, ""), "{text}");
+        let (rows, notes) = lines(text, &options(&["id"])).unwrap();
+        assert!(
+            rows[0].starts_with(r#"a {"id":"a","n":1.125"#) && notes.is_empty(),
+            "{text}"
+        );
     }
-    let (rows, notes) = read("id;lat\na;59.913\n");
-    assert_eq!(rows, [r#"a {"id":"a","lat":59.913}"#]);
-    assert!(notes.contains("--decimal comma"), "{notes}");
     let export = csv(&[r#"{"n":1.125,"text":"1,5"}"#]);
     assert_eq!(
         lines(export, &options(&[])).unwrap().0,

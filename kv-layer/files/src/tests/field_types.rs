@@ -81,14 +81,12 @@ fn field_types_are_complete_after_a_non_null_value_per_untyped_column() {
 }
 
 #[test]
-fn ambiguous_period_in_numeric_field_is_decimal_unless_file_has_decimal_commas() {
-    assert_eq!(
-        import(&[ROW], "id;n\nb;59.913\n").unwrap().0,
-        [r#"b {"id":"b","n":59.913}"#]
-    );
-    let problem = import(&[ROW], "id;n;price\nb;1.200;1,5\n").unwrap_err();
-    assert!(
-        problem.contains("\"1.200\"") && problem.contains("--decimal comma"),
-        "{problem}"
-    );
+fn a_numeric_field_does_not_decide_an_ambiguous_period() {
+    for text in ["id;n\nb;1.200\n", "id;n;price\nb;1.200;1,5\n"] {
+        let problem = import(&[ROW], text).unwrap_err();
+        assert!(
+            problem.contains("\"1.200\"") && problem.contains("--decimal comma"),
+            "{problem}"
+        );
+    }
 }

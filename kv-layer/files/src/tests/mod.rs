@@ -2,6 +2,7 @@
 
 mod csv;
 mod declared;
+mod details;
 mod field_types;
 mod json;
 mod limits;
@@ -54,6 +55,7 @@ fn exported(rows: &[OwnedRow], settings: Settings, format: Format) -> Vec<u8> {
                 key,
                 value,
                 expires: *expires,
+                details: &[],
             })
             .unwrap();
     }

@@ -29,13 +29,13 @@ fn file<T: DataType>(columns: &str, values: &[T::T]) -> Vec<u8> {
 }
 
 #[test]
-fn rejects_duplicate_columns_and_warns_about_nan() {
+fn rejects_duplicate_columns_and_keeps_nan() {
     let read = |columns: &str| lines(file::<DoubleType>(columns, &[1.5, f64::NAN]), &options(&["id"]));
     let problem = read("required double id; required double id;").unwrap_err();
     assert_eq!(problem, "two columns are named \"id\": rename one");
     let (rows, notes) = read("required double id; required double n;").unwrap();
-    assert_eq!(rows, [r#"1.5 {"id":1.5,"n":null}"#]);
-    assert_eq!(notes, "NaN was imported as null in \"n\"");
+    assert_eq!(rows, [r#"1.5 {"id":1.5,"n":"NaN"}"#]);
+    assert_eq!(notes, "");
 }
 
 #[test]

@@ -26,6 +26,7 @@ fn check(records: impl IntoIterator<Item = Record>) {
                 key: &key,
                 value: &value,
                 expires,
+                details: &[],
             })
             .unwrap();
         if expires.is_none_or(|end| end > NOW_MS) {

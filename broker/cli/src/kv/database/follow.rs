@@ -13,12 +13,12 @@ use databases::{Extent, Position, Sink, TableAddress};
 use files::{Origin, Spool, has_schemas};
 use tokio::time::{Instant, sleep};
 
-use super::export::{DatabaseExportArgs, read_rows};
+use super::export::{DatabaseExportArgs, complete_rows, read_rows};
 use super::retry::{AttemptError, Retryable};
 use crate::cluster_args::ClusterArgs;
 use crate::kv::export;
 use crate::kv::transfer::log::{self, Log};
-use crate::kv::transfer::{now_ms, run_blocking};
+use crate::kv::transfer::now_ms;
 use crate::output::print_stderr;
 
 /// How often the end offsets are polled. Records that arrive in between share a transaction.
@@ -35,6 +35,7 @@ pub(super) struct Follower<'f> {
     pub(super) cluster: &'f ClusterArgs,
     pub(super) name: &'f str,
     pub(super) target: &'f TableAddress,
+    pub(super) allow_skipped: bool,
     pub(super) printed: BTreeSet<String>,
 }
 
@@ -60,10 +61,10 @@ impl Retryable for Follower<'_> {
                 RoundResult::Advanced(position) => position,
                 RoundResult::CannotResume(why) if self.args.replace => {
                     print_stderr(format_args!("weir: {}: {why}; reloading it", self.target));
-                    let snapshot = read_rows(&log, self.cluster).await?;
+                    let snapshot = read_rows(&log, self.cluster, self.allow_skipped).await?;
                     require_position(
                         self.args
-                            .write_snapshot(&mut sink, self.target, &log, snapshot, Some(position))
+                            .write_snapshot(&mut sink, self.target, snapshot, Some(position))
                             .await?,
                     )?
                 }
@@ -94,23 +95,12 @@ impl Follower<'_> {
     async fn start_position(&mut self, log: &Log, sink: &mut Sink) -> Result<Position, AttemptError> {
         loop {
             let (stored, has_rows) = (sink.position().await?, sink.has_rows().await?);
-            match (&stored, has_rows) {
-                (Some(position), Some(true)) => return Ok(position.clone()),
-                (None, Some(true)) if !self.args.replace => {
-                    self.print_once(
-                        "the table already has rows; those with other keys are kept unless you add --replace"
-                            .to_owned(),
-                    );
-                }
-                _ => {}
+            if let (Some(position), Some(true)) = (&stored, has_rows) {
+                return Ok(position.clone());
             }
-            let snapshot = read_rows(log, self.cluster).await?;
+            let snapshot = read_rows(log, self.cluster, self.allow_skipped).await?;
             if has_rows.is_some() || snapshot.0.count() > 0 {
-                return require_position(
-                    self.args
-                        .write_snapshot(sink, self.target, log, snapshot, stored)
-                        .await?,
-                );
+                return require_position(self.args.write_snapshot(sink, self.target, snapshot, stored).await?);
             }
             self.print_once(format!(
                 "the table will be created when {} has a row to derive the columns from",
@@ -151,7 +141,8 @@ impl Follower<'_> {
         let options = self
             .args
             .write_options(&origin, Extent::Changes, Some(before.clone()))?;
-        let written = sink.write(run_blocking(move || spool.finish()).await?, options).await?;
+        let rows = complete_rows(log, spool, self.allow_skipped).await?;
+        let written = sink.write(rows, options).await?;
         written.notes.into_iter().for_each(|note| self.print_once(note));
         require_position(written.position).map(RoundResult::Advanced)
     }

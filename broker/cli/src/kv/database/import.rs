@@ -6,7 +6,7 @@ use clap::Args;
 use client::Cluster;
 use client::admin::Topic;
 use databases::{Source, TableAddress};
-use files::{Destination, ImportOptions, Rows, Settings, has_schemas};
+use files::{Destination, ImportOptions, Rows, Settings};
 use model::columns::Columns;
 
 use super::poll::Poller;
@@ -14,10 +14,10 @@ use super::retry::{self, AttemptError};
 use super::{DatabaseTableArgs, HELP_HEADING};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::HttpClient;
 use crate::kv::transfer::key_matcher::KeyMatcher;
 use crate::kv::transfer::log::Log;
-use crate::kv::transfer::{declaration, memory, plural, schema_rows, with_hint};
+use crate::kv::transfer::schema_rows::ImportTable;
+use crate::kv::transfer::{declaration, memory, plural, with_hint};
 use crate::output::print_stderr;
 use crate::time::parse_seconds;
 
@@ -52,6 +52,7 @@ pub(in crate::kv) struct Import<'i> {
     /// The partition count, if the table has to be created.
     pub(in crate::kv) partitions: i32,
     pub(in crate::kv) dry_run: bool,
+    pub(in crate::kv) allow_duplicates: bool,
     /// See [`Source::declaring`].
     pub(in crate::kv) columns: Option<Columns>,
     /// Whether the user has asked for a declaration.
@@ -97,26 +98,26 @@ impl Import<'_> {
         let existing = Log::find(&cluster, name).await?;
         let options = (self.options)(existing.as_ref())?;
         let wanted = table_settings(&options).clone();
-        let read = self.open_source().await?.read(options).await?;
-        let mut rows = KeyMatcher::default()
-            .respell(read.spool.finish()?, self.cluster, existing.as_ref())
+        let mut read = self.open_source().await?.read(options).await?;
+        let positions = (!self.allow_duplicates).then_some(&read.positions);
+        let rows = KeyMatcher::default()
+            .distinct_rows(read.spool.finish()?, positions, self.cluster, existing.as_ref())
+            .await??;
+        let table = ImportTable {
+            name,
+            wanted: &wanted,
+            exists: existing.is_some(),
+        };
+        let rows = table
+            .encode(&cluster, rows, &mut read.settings, read.has_encoded_values)
             .await?;
-        if has_schemas(&wanted) {
-            rows = schema_rows::check_rows(&cluster, name, rows).await?;
-        }
         self.warn_duplicates(read.count, &rows);
         if self.dry_run {
             print_stderr(format_args!("would import {} into {name}", plural(rows.count(), "row")));
             return Ok(());
         }
-        // Rows for a table with schemas were read as JSON, so the broker must encode them.
-        let mut settings = wanted;
-        settings.extend(read.settings);
-        let topic = self.ensure_topic(&cluster, existing.as_ref(), &settings).await?;
-        let written = match has_schemas(&settings) {
-            true => schema_rows::write_rows(&HttpClient::new(self.cluster)?, name, rows).await,
-            false => memory::write_rows(self.cluster, cluster, &topic, &settings, rows).await,
-        };
+        let topic = self.ensure_topic(&cluster, existing.as_ref(), &read.settings).await?;
+        let written = memory::write_rows(self.cluster, cluster, &topic, &read.settings, rows).await;
         let hint = "it is safe to retry the import: it overwrites the rows that it has written";
         let written = written.map_err(|problem| with_hint(problem, hint))?;
         print_stderr(format_args!("imported {} into {name}", plural(written, "row")));

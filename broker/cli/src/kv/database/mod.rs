@@ -37,7 +37,7 @@ impl DatabaseTableArgs {
         let password = std::env::var(PASSWORD_VAR).ok().filter(|it| !it.is_empty());
         match Address::named(url, password.as_deref()).map_err(ToolError::usage)? {
             Some(_) if for_file => Err(ToolError::usage(
-                "--format, --text, --decimal, --separator, --encoding and --generate-key apply only to files",
+                "--format, --text, --decimal, --totals, --separator, --encoding and --generate-key apply only to files",
             )),
             Some(address) => {
                 let db_table = address.table(self.schema.as_deref(), self.their_table.as_deref().unwrap_or(table));

@@ -17,6 +17,7 @@ use super::import::{Import, table_settings};
 use super::retry::{AttemptError, Retryable};
 use crate::kv::transfer::key_matcher::KeyMatcher;
 use crate::kv::transfer::log::Log;
+use crate::kv::transfer::schema_rows::ImportTable;
 use crate::kv::transfer::{memory, plural, run_blocking};
 use crate::output::print_stderr;
 
@@ -84,7 +85,8 @@ impl<'p> Poller<'p> {
         }
         let started = self.started.elapsed();
         let (range, options) = (self.watermarks.reach(started), (import.options)(existing.as_ref())?);
-        if has_schemas(table_settings(&options)) {
+        let wanted = table_settings(&options).clone();
+        if has_schemas(&wanted) {
             return Err(AttemptError::fatal(format!(
                 "{} has kv.value=schema, which --follow does not support: omit --follow and --changed to import once",
                 import.name
@@ -92,10 +94,25 @@ impl<'p> Poller<'p> {
         }
         let (mark, read) = source.poll(self.column, &range, options).await?;
         let (seen, rows) = (self.started.elapsed(), read.spool.finish()?);
-        let mut rows = self.keys.respell(rows, import.cluster, existing.as_ref()).await?;
+        let table = ImportTable {
+            name: import.name,
+            wanted: &wanted,
+            exists: existing.is_some(),
+        };
+        if !matches!(table.needs_encoding(read.has_encoded_values), Ok(false)) {
+            return Err(AttemptError::fatal(
+                "the rows come from a table with kv.value=schema, which --follow does not support: import once, or convert them \
+                 with --config kv.value=json",
+            ));
+        }
+        let positions = (!import.allow_duplicates).then_some(&read.positions);
+        let mut rows = self
+            .keys
+            .distinct_rows(rows, positions, import.cluster, existing.as_ref())
+            .await??;
         let old = match (self.last_rows.take(), &existing) {
             (Some(last), _) if range != PollRange::All => last,
-            (_, Some(log)) if rows.count() > 0 => read_rows(log, import.cluster).await?.0,
+            (_, Some(log)) if rows.count() > 0 => read_rows(log, import.cluster, true).await?.0,
             _ => Spool::new(&std::env::temp_dir(), 0)?.finish()?,
         };
         let is_full_scan = range == PollRange::All;

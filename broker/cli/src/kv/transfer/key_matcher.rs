@@ -1,12 +1,13 @@
 //! Finds the stored rows that imported ones replace although their keys are spelled differently.
 
-use files::{KeySpellings, Rows};
+use files::{KeySpellings, Positions, Rows};
+use serde::Deserialize;
 
 use super::log::Log;
-use super::{run_blocking, schema_rows};
+use super::run_blocking;
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::HttpClient;
+use crate::http_client::{HttpClient, table_query};
 
 /// If all imported keys are canonical, and so are this many stored ones, the rest of the table is not read.
 const SAMPLE_KEYS: u64 = 100_000;
@@ -18,13 +19,35 @@ pub(in crate::kv) struct KeyMatcher {
     is_canonical: bool,
 }
 
+/// A line of a scan: a row, or the error that ended the scan.
+#[derive(Deserialize)]
+struct ScanResponseLine {
+    key: Option<String>,
+    message: Option<String>,
+}
+
 impl KeyMatcher {
-    pub(in crate::kv) async fn respell(
+    /// Gives each row the key of the stored row that it replaces. With `positions`, two imported rows with equal keys are
+    /// the inner error; otherwise the last one wins.
+    pub(in crate::kv) async fn distinct_rows(
         &mut self,
-        mut rows: Rows,
+        rows: Rows,
+        positions: Option<&Positions>,
         cluster: &ClusterArgs,
         table: Option<&Log>,
-    ) -> Result<Rows, ToolError> {
+    ) -> Result<files::Result<Rows>, ToolError> {
+        let check = |mut rows: Rows| {
+            positions
+                .map_or(Ok(()), |it| it.reject_duplicates(&mut rows))
+                .map(|()| rows)
+        };
+        match check(rows) {
+            Ok(rows) => Ok(check(self.respell(rows, cluster, table).await?)),
+            duplicate => Ok(duplicate),
+        }
+    }
+
+    async fn respell(&mut self, mut rows: Rows, cluster: &ClusterArgs, table: Option<&Log>) -> Result<Rows, ToolError> {
         let Some(mut keys) = KeySpellings::for_rows(&rows) else {
             return Ok(rows);
         };
@@ -33,10 +56,10 @@ impl KeyMatcher {
             (Some(known), _) => keys = known,
             (None, Some(log)) if !(are_canonical && self.is_canonical) => {
                 let (http, name, mut count) = (HttpClient::new(cluster)?, &log.topic.name, 0);
-                let scanned = schema_rows::scan(&http, name, |row| {
-                    str::from_utf8(row.key).into_iter().for_each(|key| keys.add(key));
+                let scanned = scan_keys(&http, name, |key| {
+                    keys.add(key);
                     count += 1;
-                    Ok(count < SAMPLE_KEYS || !are_canonical || keys.has_variants())
+                    count < SAMPLE_KEYS || !are_canonical || keys.has_variants()
                 });
                 match scanned.await {
                     Err(problem) if count > 0 => return Err(problem),
@@ -57,4 +80,18 @@ impl KeyMatcher {
         self.all_keys = Some(keys);
         Ok(rows?)
     }
+}
+
+/// Scans a table's keys until `visit` returns false.
+async fn scan_keys(http: &HttpClient, table: &str, mut visit: impl FnMut(&str) -> bool) -> Result<(), ToolError> {
+    let mut lines = http.stream(&table_query(table, "all&scan")).await?;
+    while let Some(text) = lines.next_line().await? {
+        let line: ScanResponseLine = serde_json::from_str(&text).map_err(ToolError::undecodable)?;
+        match (line.key, line.message) {
+            (_, Some(message)) => return Err(ToolError::Failed(message)),
+            (Some(key), None) if !visit(&key) => break,
+            _ => {}
+        }
+    }
+    Ok(())
 }

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use storage::record_batch::Record;
 
 use super::skipped::SkippedKeys;
-use super::{now_ms, plural};
+use super::{details, now_ms, plural};
 use crate::cluster_args::{find_topic, setting_in, topic_setting};
 use crate::error::{ToolError, failed};
 use crate::partitions::{offset_queries, partitions_of};
@@ -225,7 +225,18 @@ impl Log {
             match (shown, &record.value) {
                 (Some(key), Some(value)) => {
                     let expires = expiry_of(record);
-                    spool.put(Row { key, value, expires })?;
+                    let details = details::of(record, &layout, expires.is_some());
+                    if details.has_expired(layout.ttl_ms, taken_ms) {
+                        spool.delete(key)?;
+                    } else {
+                        let details = &details.to_json();
+                        spool.put(Row {
+                            key,
+                            value,
+                            expires,
+                            details,
+                        })?;
+                    }
                     return Ok(value.len());
                 }
                 (Some(key), None) => spool.delete(key)?,

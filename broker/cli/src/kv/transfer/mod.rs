@@ -4,11 +4,13 @@
 //! without decoding it.
 
 pub(super) mod declaration;
+mod details;
 pub(super) mod field_types;
 pub(super) mod folder;
 pub(super) mod key_matcher;
 pub(super) mod log;
 pub(super) mod memory;
+pub(super) mod open_transactions;
 mod redis_order;
 pub(super) mod schema_rows;
 mod skipped;

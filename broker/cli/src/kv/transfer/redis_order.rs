@@ -42,8 +42,7 @@ impl OrderedRows {
                 if written.itself {
                     visit(row)?;
                 }
-                let expires = None;
-                (written.owner.iter()).try_for_each(|(key, value)| visit(Row { key, value, expires }))
+                (written.owner.iter()).try_for_each(|(key, value)| visit(Row::new(key, value)))
             })
         })
     }

@@ -1,149 +1,167 @@
-//! Transfers the rows of a table with `kv.value=schema` as JSON. Uses HTTP, because only the broker has the schemas.
+//! Converts between the encoded values of a table with `kv.value=schema` and the fields that files and databases hold.
+//!
+//! Invariant: an exported row keeps its encoded value beside its fields, and an import writes that value again only if
+//! the destination's registry decodes it to those fields.
 
-use std::borrow::Cow;
+use std::path::Path;
 use std::sync::Arc;
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use client::Cluster;
-use files::{Row, Rows, Spool};
-use schemas::registry::{SchemaCache, Values};
-use serde::Deserialize;
-use serde_json::value::RawValue;
-use serde_json::{Value, json};
-use tokio::sync::mpsc;
+use files::{Base64, Details, Row, Rows, Settings, Spool, has_schemas, quoted};
+use model::SkipReason;
+use model::columns::parse_decimal;
+use model::json::{Text, elements, members};
+use schemas::registry::{SchemaCache, State, ValueError, Values};
 
-use super::{plural, run_blocking, with_hint};
-use crate::error::{ToolError, failed};
-use crate::http_client::{HttpClient, table_path, table_query};
+use super::log::Log;
+use super::run_blocking;
+use crate::error::{ToolError, bail, failed};
 
-/// A request is sent when it reaches either limit.
-const CHUNK_ROWS: usize = 2_000;
-const CHUNK_BYTES: usize = 1 << 20;
+const VALUE_SETTING: &str = "kv.value";
 
-/// One row of a streamed scan response.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ScannedRow<'l> {
-    #[serde(borrow)]
-    key: Cow<'l, str>,
-    key_bytes: Option<String>,
-    expires: Option<i64>,
-    #[serde(borrow)]
-    value: &'l RawValue,
+/// The table that an import writes to.
+pub(in crate::kv) struct ImportTable<'t> {
+    pub(in crate::kv) name: &'t str,
+    /// The settings that it has, or that the user has given for a new one.
+    pub(in crate::kv) wanted: &'t Settings,
+    pub(in crate::kv) exists: bool,
 }
 
-#[derive(Deserialize)]
-struct WriteResponse {
-    results: Vec<Value>,
+/// Decodes each row. A row that its schema does not decode is an error, unless `allow_skipped`.
+pub(in crate::kv) async fn decode(
+    log: &Log,
+    spool: Spool,
+    folder: &Path,
+    allow_skipped: bool,
+) -> Result<Spool, ToolError> {
+    let registry = load_registry(&log.cluster).await?;
+    let reader = registry.latest_id(&subject_of(&log.topic.name));
+    let mut decoded = Spool::new(folder, 0)?;
+    let (decoded, skipped) = run_blocking(move || {
+        let (mut rows, cache, mut skipped) = (spool.finish()?, SchemaCache::default(), 0);
+        rows.each(|row| match Values::new(&registry, &cache, row.value.len()).resolved_row_of(reader, row.value) {
+            Ok(fields) => {
+                let mut details = Details::parse(row.details).map_err(files::Error::File)?;
+                (details.encoded, details.reader) = (Some(Base64(row.value.to_vec())), reader);
+                let (value, details) = (fields.as_bytes(), &details.to_json());
+                decoded.put(Row { value, details, ..row }).map(drop)
+            }
+            Err(_) if allow_skipped => {
+                skipped += 1;
+                Ok(())
+            }
+            Err(problem) => Err(files::Error::File(format!(
+                "cannot decode row {}: {problem}\n  register its schema or delete the row; `weir kv snapshot` saves it as it is, and \
+                 --allow-skipped leaves it out",
+                quoted(row.key)
+            ))),
+        })?;
+        decoded.set_missing(rows.missing() + skipped);
+        Ok::<_, files::Error>((decoded, skipped))
+    })
+    .await?;
+    log.note_skipped([(SkipReason::InvalidValue, skipped)]);
+    Ok(decoded)
 }
 
-/// Scans all rows into `spool`. This is not a point-in-time snapshot.
-pub(in crate::kv) async fn read(http: &HttpClient, table: &str, spool: &mut Spool) -> Result<(), ToolError> {
-    scan(http, table, |row| spool.put(row).map(|_| true)).await
-}
-
-/// Scans rows until `visit` returns false.
-pub(super) async fn scan(
-    http: &HttpClient,
-    table: &str,
-    mut visit: impl FnMut(Row<'_>) -> files::Result<bool>,
-) -> Result<(), ToolError> {
-    let mut lines = http.stream(&table_query(table, "all&scan")).await?;
-    while let Some(text) = lines.next_line().await? {
-        let Ok(line) = serde_json::from_str::<ScannedRow<'_>>(&text) else {
-            let error = serde_json::from_str(&text).ok().as_ref().and_then(error_of);
-            return Err(error.unwrap_or_else(|| ToolError::undecodable(&text)));
-        };
-        let key = line.key_bytes.map(|bytes| BASE64_STANDARD.decode(bytes)).transpose();
-        let key = key.map_err(ToolError::undecodable)?;
-        let row = Row {
-            key: key.as_deref().unwrap_or(line.key.as_bytes()),
-            value: line.value.get().as_bytes(),
-            expires: line.expires,
-        };
-        if !visit(row)? {
-            break;
+impl ImportTable<'_> {
+    /// Whether the rows must be encoded. Fails if rows with schemas would become JSON although nobody has asked for that.
+    pub(in crate::kv) fn needs_encoding(&self, has_encoded_values: bool) -> Result<bool, ToolError> {
+        match self.wanted.contains_key(VALUE_SETTING) {
+            false if has_encoded_values && self.exists => bail!(
+                "the rows come from a table with kv.value=schema, but {} stores JSON: import into a new table to get the same \
+                 records, or convert them with --config kv.value=json",
+                self.name
+            ),
+            false => Ok(has_encoded_values),
+            true => Ok(has_schemas(self.wanted)),
         }
     }
-    Ok(())
-}
 
-/// Fails if the broker would reject any row for its schema. Only warns if the schemas cannot be read.
-pub(in crate::kv) async fn check_rows(cluster: &Arc<Cluster>, table: &str, mut rows: Rows) -> Result<Rows, ToolError> {
-    let registry = match iceberg::load_registry(cluster).await {
-        Ok(registry) => registry,
-        Err(problem) => {
-            eprintln!(
-                "weir: cannot read the schema of {table}: {problem}\n  a row that does not match it leaves a partial import"
-            );
+    /// Encodes the rows if the table needs that, and updates `settings`, with which they were read, to match.
+    pub(in crate::kv) async fn encode(
+        &self,
+        cluster: &Arc<Cluster>,
+        mut rows: Rows,
+        settings: &mut Settings,
+        has_encoded_values: bool,
+    ) -> Result<Rows, ToolError> {
+        // The rows of a snapshot are still encoded.
+        if has_schemas(settings) || !self.needs_encoding(has_encoded_values)? {
             return Ok(rows);
         }
+        settings.insert(VALUE_SETTING.to_owned(), "schema".to_owned());
+        let (registry, subject) = (load_registry(cluster).await?, subject_of(self.name));
+        let encoded = run_blocking(move || {
+            let (mut encoded, cache) = (Spool::new(&std::env::temp_dir(), 0)?, SchemaCache::default());
+            rows.each(|row| {
+                let value = &encode_row(&registry, &cache, &subject, row)
+                    .map_err(|problem| files::Error::File(format!("row {}: {problem}", quoted(row.key))))?;
+                encoded.put(Row { value, ..row }).map(drop)
+            })?;
+            encoded.finish()
+        });
+        encoded.await.map_err(|problem| {
+            failed!(
+                "{problem}\n  nothing was written: change the row, register a schema that it matches, or store JSON in a new table \
+                 with --config kv.value=json"
+            )
+        })
+    }
+}
+
+/// Returns the exported value if it is still the row's, unless `subject` has schemas and its schema is not one of them.
+fn encode_row(registry: &State, cache: &SchemaCache, subject: &str, row: Row<'_>) -> Result<Vec<u8>, String> {
+    let values = |bytes: usize| Values::new(registry, cache, bytes);
+    let encode = || values(row.value.len()).value_of(subject, row.value, None);
+    let details = Details::parse(row.details)?;
+    let Some(Base64(exported)) = details.encoded else {
+        return encode().map_err(|problem| problem.to_string());
     };
-    let (subject, cache) = (format!("{table}-value"), SchemaCache::default());
-    let check = move |row: Row<'_>| {
-        let encoded = Values::new(&registry, &cache, row.value.len()).value_of(&subject, row.value, None);
-        encoded
-            .map(drop)
-            .map_err(|problem| files::Error::File(format!("row {}: {problem}", files::quoted(row.key))))
-    };
-    let checked = run_blocking(move || rows.each(check).map(|()| rows)).await;
-    checked.map_err(|problem| {
-        failed!("{problem}\n  nothing was written: change the row, or register a schema that it matches")
+    let fields = values(exported.len()).resolved_row_of(details.reader, &exported);
+    let is_unchanged = fields
+        .as_ref()
+        .is_ok_and(|it| is_same_json(it, &String::from_utf8_lossy(row.value)));
+    let of_subject = || values(exported.len()).check_all(subject, [Some(&exported)].into_iter());
+    if is_unchanged && of_subject().is_ok() {
+        return Ok(exported);
+    }
+    match (encode(), fields) {
+        (Err(ValueError::NoVersion(_)), _) if is_unchanged => Ok(exported),
+        (Err(missing @ ValueError::NoVersion(_)), Ok(_)) => Err(format!(
+            "it was edited, or its schema id means another schema in this cluster, and {missing}"
+        )),
+        (Err(missing @ ValueError::NoVersion(_)), Err(problem)) => Err(format!("{problem}, and {missing}")),
+        (encoded, _) => encoded.map_err(|problem| problem.to_string()),
+    }
+}
+
+/// Compares by value, because formats and databases reorder fields and respell numbers and strings.
+fn is_same_json(one: &str, other: &str) -> bool {
+    if one == other {
+        return true;
+    }
+    if let (Some(mut one), Some(mut other)) = (members(one), members(other)) {
+        one.sort_unstable();
+        other.sort_unstable();
+        let mut pairs = one.iter().zip(&other);
+        return one.len() == other.len() && pairs.all(|(one, other)| one.0 == other.0 && is_same_json(one.1, other.1));
+    }
+    if let (Some(one), Some(other)) = (elements(one), elements(other)) {
+        return one.len() == other.len() && one.iter().zip(other).all(|(one, other)| is_same_json(one, other));
+    }
+    match [one, other].map(|json| Text::of(json.as_bytes()).and_then(Text::to_str)) {
+        [None, None] => parse_decimal(one).is_some_and(|one| Some(one) == parse_decimal(other)),
+        [one, other] => one == other,
+    }
+}
+
+fn subject_of(table: &str) -> String {
+    format!("{table}-value")
+}
+
+async fn load_registry(cluster: &Arc<Cluster>) -> Result<State, ToolError> {
+    iceberg::load_registry(cluster).await.map_err(|problem| {
+        failed!("cannot read the schemas: {problem}\n  a table with kv.value=schema needs the Read permission on the topic _schemas")
     })
-}
-
-/// Writes the rows and returns their count. An error includes how many were written.
-pub(in crate::kv) async fn write_rows(http: &HttpClient, table: &str, mut rows: Rows) -> Result<u64, ToolError> {
-    let (total, mut written) = (rows.count(), 0);
-    let (sender, mut chunks) = mpsc::channel(1);
-    let send = async {
-        let sent = async {
-            while let Some(writes) = chunks.recv().await {
-                let results = write_chunk(http, table, writes).await?;
-                written += results.iter().filter(|result| error_of(result).is_none()).count() as u64;
-                results.iter().find_map(error_of).map_or(Ok(()), Err)?;
-            }
-            Ok::<_, ToolError>(())
-        };
-        let sent = sent.await;
-        chunks.close();
-        sent
-    };
-    let (sent, read) = tokio::join!(send, run_blocking(move || send_chunks(&mut rows, &sender)));
-    let so_far = format!("at least {written} of {} were written", plural(total, "row"));
-    let done = sent.and_then(|()| Ok(read?));
-    done.map(|()| written).map_err(|problem| with_hint(problem, so_far))
-}
-
-/// Returns the result of each write.
-async fn write_chunk(http: &HttpClient, table: &str, writes: Vec<String>) -> Result<Vec<Value>, ToolError> {
-    let body = format!("{{\"writes\":[{}]}}", writes.join(","));
-    let written: WriteResponse = http.post(&table_path(table), body).await?.json()?;
-    Ok(written.results)
-}
-
-fn send_chunks(rows: &mut Rows, sender: &mpsc::Sender<Vec<String>>) -> files::Result<()> {
-    let send = |chunk| {
-        let sent = sender.blocking_send(chunk);
-        sent.map_err(|_| files::Error::File("the writer has stopped".to_owned()))
-    };
-    let (mut chunk, mut bytes) = (Vec::new(), 0);
-    rows.each(|row| {
-        let (key, value) = (BASE64_STANDARD.encode(row.key), String::from_utf8_lossy(row.value));
-        let expires = json!(row.expires);
-        let write = format!(r#"{{"key":{{"base64":"{key}"}},"expires":{expires},"put":{value}}}"#);
-        bytes += write.len();
-        chunk.push(write);
-        if chunk.len() == CHUNK_ROWS || bytes >= CHUNK_BYTES {
-            bytes = 0;
-            send(std::mem::take(&mut chunk))?;
-        }
-        Ok(())
-    })?;
-    send(chunk)
-}
-
-fn error_of(result: &Value) -> Option<ToolError> {
-    Some(ToolError::Failed(result.get("message")?.as_str()?.to_owned()))
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use client::admin::{NewTopic, Topic};
 use client::produce::{Acks, NewRecord, Producer, ProducerOptions, partition_of};
 use client::{Cluster, ErrorCode};
-use files::{Layout, Row, Rows, Settings};
+use files::{Details, Layout, Row, Rows, Settings};
 use storage::compression::Codec;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -130,7 +130,8 @@ fn send_chunks(rows: &mut OrderedRows, layout: &Layout, sender: &mpsc::Sender<Ve
     };
     let (mut chunk, mut bytes, timestamp) = (Vec::new(), 0, now_ms());
     rows.for_each(|row| {
-        let record = to_record(row, layout, timestamp);
+        let details = Details::parse(row.details).map_err(files::Error::File)?;
+        let record = to_record(row, &details, layout, timestamp);
         bytes += record.as_ref().map_or(0, NewRecord::size);
         chunk.extend(record);
         if bytes >= CHUNK_BYTES {
@@ -143,7 +144,7 @@ fn send_chunks(rows: &mut OrderedRows, layout: &Layout, sender: &mpsc::Sender<Ve
 }
 
 /// Returns `None` if the key or value is invalid for the table.
-fn to_record(row: Row<'_>, layout: &Layout, timestamp: i64) -> Option<NewRecord> {
+fn to_record(row: Row<'_>, details: &Details, layout: &Layout, now_ms: i64) -> Option<NewRecord> {
     let key = layout
         .keys
         .stored(row.key)
@@ -152,11 +153,12 @@ fn to_record(row: Row<'_>, layout: &Layout, timestamp: i64) -> Option<NewRecord>
     let expiry = row
         .expires
         .map(|expiry| (EXPIRES_HEADER.to_owned(), Some(Bytes::from(expiry.to_string()))));
+    let header = |it: &files::Header| (it.key.clone(), it.value().map(Bytes::copy_from_slice));
     Some(NewRecord {
         partition: Some(layout.partition(&key)),
         key: Some(Bytes::from(key.into_owned())),
         value: Some(Bytes::copy_from_slice(row.value)),
-        headers: expiry.into_iter().collect(),
-        timestamp,
+        headers: details.headers.iter().map(header).chain(expiry).collect(),
+        timestamp: details.timestamp.unwrap_or(now_ms),
     })
 }

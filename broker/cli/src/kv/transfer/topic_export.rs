@@ -5,12 +5,11 @@ use files::{Format, RecordSpool, TopicRecord};
 use storage::record_batch::Record;
 
 use super::log::{self, Log};
-use super::plural;
 use super::target::Target;
+use super::{open_transactions, plural};
 use crate::confirm::warn;
 use crate::error::{ToolError, bail};
 use crate::output::human_bytes;
-use crate::partitions::{offset_queries, partitions_of};
 
 /// The offsets in the exported range that had no record, except for transaction markers and aborted records.
 struct OffsetGaps {
@@ -28,10 +27,8 @@ pub(in crate::kv) async fn run(
     allow_skipped: bool,
 ) -> Result<(), ToolError> {
     let name = &log.topic.name;
+    open_transactions::wait_for_end(log).await?;
     let starts = log.offsets(OffsetSpec::Earliest).await?;
-    // Fetch the high watermarks first, so that only an open transaction can put a last stable offset below them.
-    let specs = offset_queries(&partitions_of(&log.topic), OffsetSpec::Latest);
-    let high_watermarks = log.cluster.offsets(&specs, false).await?;
     let ends = log.offsets(OffsetSpec::Latest).await?;
 
     let mut spool = RecordSpool::new(&target.spool_dir())?;
@@ -45,15 +42,6 @@ pub(in crate::kv) async fn run(
     );
     eprintln!("exported {records} of {name} ({size}), up to offsets {offsets}");
 
-    if high_watermarks
-        .values()
-        .zip(&ends)
-        .any(|(high, end)| *high > Some(*end))
-    {
-        warn(&format!(
-            "{name} has an open transaction; records after its start were not exported"
-        ));
-    }
     let (removed, offsets) = (plural(gaps.offsets, "record"), plural(gaps.offsets, "offset"));
     match (gaps.offsets, gaps.maybe_deleted) {
         (0, _) => {}

@@ -13,11 +13,13 @@ mod rest;
 
 use std::collections::BTreeSet;
 
+use files::columns::{DETAILS, EXPIRES, VALUE};
 use files::quoted;
 
 use super::plan::Plan;
 use super::{Extent, WriteOptions};
 use crate::catalog::Table;
+use crate::column_type::Kind;
 use crate::dialect::Dialect;
 use crate::session::Session;
 use crate::{Error, Result, TableAddress};
@@ -175,6 +177,28 @@ impl SchemaChange {
         let table = Table::describe(session, &self.target).await?.ok_or(Error::Overtaken)?;
         let plan = Plan::new(table, &self.options)?.with_written_columns(&self.plan.written_names());
         Ok(std::mem::replace(&mut self.plan, plan).table)
+    }
+}
+
+/// Adds the column for [`files::Details`] to a table that an export has created. It is nullable, so it commits by itself.
+pub(super) async fn add_details_column(session: &mut Session, target: &TableAddress) -> Result<()> {
+    let Some(table) = Table::describe(session, target).await? else {
+        return Ok(());
+    };
+    let has = |name: &str| table.find_column(name).is_some();
+    if has(DETAILS) || !(table.is_created_by_export() || (has(VALUE) && has(EXPIRES))) {
+        return Ok(());
+    }
+    let sql = alter::add_columns_sql(&table, &[(DETAILS, table.dialect.type_of(Kind::Text))]);
+    match session.execute_batch(&with_lock_timeout(table.dialect, &sql)).await {
+        Err(Error::Wrong(problem)) => {
+            check_unchanged(session, target, &table).await?;
+            bail!(
+                "cannot add column {DETAILS} for the records' headers, write times or encoded values: {problem}\n  add it as a text \
+                 column yourself, or accept the loss with --allow-loss"
+            )
+        }
+        other => other,
     }
 }
 
