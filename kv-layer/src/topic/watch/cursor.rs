@@ -4,8 +4,7 @@
 //! ([`WatchPlace::topic`]) also depend on the leader epoch of the last record that was read in each partition, and a position in lost
 //! records no longer matches.
 //!
-//! Earlier releases compare these bits with the topic id alone. To work with them, and with their cursors, a cluster counts only the
-//! epochs of restored and recovered logs. A single broker counts all, which also covers a power cut with `write.caching`.
+//! A stored cursor may cover only the epochs of restored and recovered logs. It is accepted too.
 
 use std::sync::Arc;
 
@@ -27,10 +26,8 @@ pub(super) fn from_offsets<'t>(
     if is_part {
         return gathered::subset_cursor(read, at_ms);
     }
-    let is_clustered = read.clone().take(1).any(|(table, _)| table.node.meta().place.is_some());
-    let min_epoch = if is_clustered { FIRST_RECOVERY_EPOCH } else { 0 };
     WatchPlace {
-        topic: log_fingerprint(read.clone().map(|(table, next)| (&*table.partition, next)), min_epoch),
+        topic: log_fingerprint(read.clone().map(|(table, next)| (&*table.partition, next)), 0),
         offsets: read.map(|(_, next)| next).collect(),
         at_ms,
     }

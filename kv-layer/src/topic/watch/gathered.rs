@@ -57,7 +57,7 @@ impl GatheredPlace {
     pub fn place(&self) -> WatchPlace {
         debug_assert!(self.0.iter().map(|it| it.id.partition).eq(0..self.0.len() as i32));
         WatchPlace {
-            topic: self.log_fingerprint(FIRST_RECOVERY_EPOCH),
+            topic: self.log_fingerprint(0),
             offsets: self.0.iter().map(|it| it.next).collect(),
             at_ms: self.0.iter().map(|it| it.at_ms).min().unwrap_or(0),
         }
@@ -68,7 +68,7 @@ impl GatheredPlace {
         let place = self.place();
         place.at_ms > 0
             && place.offsets == cursor.offsets
-            && [place.topic, self.log_fingerprint(0)].contains(&cursor.topic)
+            && [place.topic, self.log_fingerprint(FIRST_RECOVERY_EPOCH)].contains(&cursor.topic)
     }
 
     fn log_fingerprint(&self, min_epoch: i32) -> u16 {

@@ -2,7 +2,6 @@
 
 use model::{Error, Result, WatchPlace};
 use node::Partition;
-use storage::leader_epochs::FIRST_RECOVERY_EPOCH;
 
 use crate::topic::Topic;
 use crate::topic::watch::cursor::{cursor_at, matches_logs};
@@ -48,8 +47,7 @@ impl Topic {
         };
         let cannot_tell = |partition: &Partition, next: i64| {
             let reader = partition.reader();
-            let is_recovered = reader.latest_epoch() >= Some(FIRST_RECOVERY_EPOCH);
-            let may_lag = partition.has_company() && is_recovered && next > reader.high_watermark().offset;
+            let may_lag = partition.has_company() && next > reader.high_watermark().offset;
             may_lag || (1..=reader.start_offset()).contains(&next)
         };
         let partitions = local.iter().map(|partition| &**partition);
