@@ -28,7 +28,7 @@ pub struct LogConfig {
     pub file_delete_delay_ms: i64,
     /// `producer.id.expiration.ms`: how long an idle producer's sequence is remembered.
     pub producer_expiration_ms: i64,
-    /// Maximum number of producers tracked per log. At the limit, only expired producers are evicted.
+    /// Maximum number of producers tracked per log. At the limit, idle producers are evicted.
     pub max_producers: usize,
     /// The producer state budget shared by all logs of the node.
     pub producer_room: ProducerBudget,

@@ -295,7 +295,12 @@ impl Log {
         self.producers.expire(now_ms, self.config.producer_expiration_ms);
     }
 
-    /// Expires producers on demand when the producer limit is reached. The time since the last periodic run is capped,
+    /// Evicts the producers that have been idle for `idle_ms`, to make room in the node's budget.
+    pub fn evict_producers(&mut self, now_ms: i64, idle_ms: i64) {
+        self.producers.evict(now_ms, idle_ms);
+    }
+
+    /// Expires and evicts producers on demand when the producer limit is reached. The time since the last periodic run is capped,
     /// in case the clock jumped.
     pub fn make_room_for_producer(&mut self, now_ms: i64) {
         let latest = self.producers_expired_ms.saturating_add(MAX_EXPIRY_INTERVAL_MS);

@@ -1,12 +1,13 @@
 //! Divides one total among all memory budgets of a process. Internal to Weir.
 //!
 //! Invariant: from 1 GiB on, the budgets add up to at most 15/16 of the total. The rest is for connections, partitions and stacks.
+//! The budgets for [client state](Budget::is_client_state) are not part of that sum: together they fit into the tables' half.
 //!
 //! Only a broker sets the total. If it is unset, as in simulations, only the tables' budget depends on the machine.
 
 mod limit;
 
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 pub use limit::process_limit;
 
@@ -18,6 +19,8 @@ const MAX_SCALING_TOTAL_MIB: usize = 15 << 10;
 
 /// The process's total memory budget in bytes, or 0 if unset.
 static TOTAL_BUDGET_BYTES: AtomicUsize = AtomicUsize::new(0);
+/// By position in [`Budget::ALL`].
+static EXHAUSTIONS: [AtomicU64; Budget::ALL.len()] = [const { AtomicU64::new(0) }; Budget::ALL.len()];
 
 /// Sets the total of this process. To be called before anything that has a budget is created.
 pub fn set_total(bytes: usize) {
@@ -73,14 +76,20 @@ budgets! {
     RemoteCache: 32, 256, Some("weir.remote.cache.bytes");
     /// Segments that are being uploaded.
     RemoteUploads: 32, 320, None;
+    /// Chunks of watches and row streams that clients have not read yet.
+    Streams: 96, 1024, None;
+    /// The state of idempotent producers.
+    Producers: 160, 1920, None;
+    /// The partitions of fetch and share sessions.
+    Sessions: 16, 192, None;
     /// Members of groups.
-    Groups: 8, 64, Some("weir.max.group.memory.bytes");
+    Groups: 32, 384, Some("weir.max.group.memory.bytes");
     /// Committed offsets.
-    Offsets: 8, 32, Some("weir.max.offsets.bytes");
+    Offsets: 64, 768, Some("weir.max.offsets.bytes");
     /// Transactional ids.
-    Transactions: 8, 256, Some("weir.max.transaction.memory.bytes");
+    Transactions: 48, 640, Some("weir.max.transaction.memory.bytes");
     /// The state of share groups.
-    ShareGroups: 8, 256, Some("weir.max.share.state.bytes");
+    ShareGroups: 24, 256, Some("weir.max.share.state.bytes");
     /// Dynamic configuration.
     Configs: 8, 64, Some("weir.max.config.bytes");
     /// Table queries and large multi-gets.
@@ -121,6 +130,26 @@ impl Budget {
     pub fn setting(self) -> Option<&'static str> {
         self.definition().2
     }
+
+    /// Whether this budget holds what clients leave on the broker. These budgets are large because clients fail at their limits,
+    /// and are rarely in use all at once.
+    pub fn is_client_state(self) -> bool {
+        use Budget::{Groups, Offsets, Producers, Sessions, ShareGroups, Streams, Transactions};
+        matches!(
+            self,
+            Streams | Producers | Sessions | Groups | Offsets | Transactions | ShareGroups
+        )
+    }
+
+    /// Records that something was rejected or delayed for lack of this budget, in code that has no access to metrics.
+    pub fn record_exhaustion(self) {
+        EXHAUSTIONS[self as usize].fetch_add(1, Relaxed);
+    }
+
+    /// The number of calls of [`Budget::record_exhaustion`] in this process.
+    pub fn exhaustions(self) -> u64 {
+        EXHAUSTIONS[self as usize].load(Relaxed)
+    }
 }
 
 #[cfg(test)]
@@ -130,8 +159,11 @@ mod tests {
     #[test]
     fn the_budgets_fit_into_the_total() {
         for total in (1 << 10..64 << 10).step_by(64).map(|mib| mib * MIB) {
-            let sum: usize = Budget::ALL.iter().map(|budget| budget.of(Some(total))).sum();
-            assert!(sum <= total - total / 16, "{sum} of {total}");
+            for (is_client_state, max) in [(false, total - total / 16), (true, total / 2)] {
+                let budgets = Budget::ALL.iter().filter(|it| it.is_client_state() == is_client_state);
+                let sum: usize = budgets.map(|budget| budget.of(Some(total))).sum();
+                assert!(sum <= max, "{sum} of {total}");
+            }
             assert_eq!(Budget::Tables.of(Some(total)), total / 2);
         }
         assert!(Budget::ALL.iter().all(|budget| budget.of(Some(64 * MIB)) >= 2 * MIB));

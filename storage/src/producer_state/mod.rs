@@ -7,6 +7,9 @@
 //! Before an append, [`ProducerStates::check`] classifies the batch as new, a duplicate, or out of order (Kafka:
 //! `ProducerStateEntry`, `ProducerAppendInfo`; KIP-98, KIP-360). After the write, leaders, followers and recovery call
 //! [`ProducerStates::record`]. A truncation replays from the newest snapshot at or below the new end.
+//!
+//! Each replica expires and evicts producers on its own, as in Kafka. All keep a producer that has an open transaction or may still
+//! retry a batch ([`MIN_EVICTION_IDLE_MS`]), so any of them can take over as leader.
 
 mod budget;
 mod snapshot;
@@ -32,6 +35,10 @@ pub const BATCHES_KEPT: usize = 5;
 /// Minimum time for which a producer is retained after its transaction ends. Later stray batches are rejected by its
 /// coordinator.
 const ENDED_TXN_RETENTION_MS: i64 = 60_000;
+
+/// Minimum idle time before any other producer is evicted. It exceeds the default `delivery.timeout.ms` of Java (two minutes) and
+/// librdkafka (five), after which they no longer retry a batch.
+const MIN_EVICTION_IDLE_MS: i64 = 360_000;
 
 /// Sequence numbers wrap, so one further back than this is indistinguishable from a future one.
 const MAX_EVICTED_SEQUENCES: i32 = 1 << 30;
@@ -95,14 +102,20 @@ pub enum SequenceError {
         last: i32,
     },
     /// The partition is at its producer limit. Call [`ProducerStates::expire`] and retry once.
-    #[error("cannot add producer {producer_id}: the partition has reached its limit of {limit} unexpired producers")]
+    #[error(
+        "cannot add producer {producer_id}: the partition has {limit} active producers; reuse producers, or raise \
+         weir.max.producer.ids.per.partition"
+    )]
     TooManyProducers {
         producer_id: i64,
         /// The limit on producers of one partition.
         limit: usize,
     },
     /// Like `TooManyProducers`, for the limit shared by all partitions of the node.
-    #[error("cannot add producer {producer_id}: the node has reached its limit of {limit} producers")]
+    #[error(
+        "cannot add producer {producer_id}: the broker's partitions have {limit} active producers; reuse producers, or raise \
+         weir.max.producer.ids"
+    )]
     TooManyProducersOnNode {
         producer_id: i64,
         /// The limit on producers of all partitions.
@@ -135,6 +148,12 @@ impl BatchMetadata {
 /// The forward distance between two sequence numbers, modulo 2³¹.
 fn sequence_distance(from: i32, to: i32) -> i32 {
     to.wrapping_sub(from) & i32::MAX
+}
+
+/// The idle times in milliseconds with which to evict until there is room: each is half of the previous one.
+fn eviction_idle_times(expiration_ms: i64) -> impl Iterator<Item = i64> {
+    let halve = |idle_ms: &i64| (*idle_ms > MIN_EVICTION_IDLE_MS).then(|| (idle_ms / 2).max(MIN_EVICTION_IDLE_MS));
+    std::iter::successors(Some(expiration_ms), halve)
 }
 
 /// Whether a coordinator wrote this batch for a producer's transaction. Such batches have no sequence.
@@ -227,7 +246,7 @@ pub struct ProducerStates {
     producers: BTreeMap<i64, ProducerEntry>,
     max_producers: usize,
     usage: BudgetUsage,
-    /// Lower bound on all producers' last timestamps. Lets `expire` skip its scan.
+    /// Lower bound on the last timestamps of the producers without an open transaction. Lets `remove_idle` skip its scan.
     oldest_timestamp: i64,
     /// Like `oldest_timestamp`, for producers whose transaction has ended.
     oldest_ended: i64,
@@ -243,7 +262,7 @@ impl ProducerStates {
             max_producers,
             usage: BudgetUsage::new(ProducerBudget::default()),
             oldest_timestamp: i64::MAX,
-            // Unknown until the first scan in `expire`.
+            // Unknown until the first scan in `remove_idle`.
             oldest_ended: i64::MIN,
             markers_below: 0,
         }
@@ -359,9 +378,7 @@ impl ProducerStates {
         }
         if !self.producers.contains_key(&header.producer_id) {
             // Markers bypass the limit, so do not exceed it for one that ends no transaction here.
-            if header.attributes.is_control()
-                && (self.producers.len() >= self.max_producers || self.usage.budget().is_full())
-            {
+            if header.attributes.is_control() && self.is_full() {
                 self.markers_below = header.next_offset();
                 return;
             }
@@ -421,17 +438,38 @@ impl ProducerStates {
         self.oldest_timestamp = follow(self.oldest_timestamp);
     }
 
-    /// Removes producers that have no open transaction and have been idle for `expiration_ms`
-    /// (`producer.id.expiration.ms`), and returns how many. Near a producer limit, those whose transaction has ended
-    /// expire after [`ENDED_TXN_RETENTION_MS`], since some applications use a new id per transaction.
+    /// Removes producers that have no open transaction and have been idle for `expiration_ms` (`producer.id.expiration.ms`). At a
+    /// producer limit, then [evicts](Self::evict) the longest idle ones until there is room. Returns how many were removed.
     pub fn expire(&mut self, now_ms: i64, expiration_ms: i64) -> usize {
-        let nearly_full = |count: usize, max: usize| count >= max - max / 4;
-        let budget = self.usage.budget();
-        let near_limit =
-            nearly_full(self.producers.len(), self.max_producers) || nearly_full(budget.used(), budget.max());
+        let mut removed = self.remove_idle(now_ms, expiration_ms, expiration_ms);
+        for idle_ms in eviction_idle_times(expiration_ms) {
+            if !self.is_full() {
+                break;
+            }
+            removed += self.evict(now_ms, idle_ms);
+        }
+        removed
+    }
+
+    /// Removes the producers that have been idle for `idle_ms`, unless they may still retry a batch or have an open transaction, and
+    /// returns how many. Those whose transaction has ended go after [`ENDED_TXN_RETENTION_MS`], since some applications use a new id
+    /// per transaction. An evicted producer continues like an expired one, with any sequence.
+    pub fn evict(&mut self, now_ms: i64, idle_ms: i64) -> usize {
+        let evicted = self.remove_idle(now_ms, idle_ms.max(MIN_EVICTION_IDLE_MS), ENDED_TXN_RETENTION_MS);
+        self.usage.budget().record_evictions(evicted);
+        evicted
+    }
+
+    fn is_full(&self) -> bool {
+        self.producers.len() >= self.max_producers || self.usage.budget().is_full()
+    }
+
+    /// `ended_ms` applies instead of `idle_ms` to producers whose transaction has ended.
+    fn remove_idle(&mut self, now_ms: i64, idle_ms: i64, ended_ms: i64) -> usize {
         let is_recent = |since: i64, kept_ms: i64| (0..kept_ms).contains(&now_ms.saturating_sub(since));
-        let may_have_ended = self.oldest_ended != i64::MAX && !is_recent(self.oldest_ended, ENDED_TXN_RETENTION_MS);
-        if is_recent(self.oldest_timestamp, expiration_ms) && !(near_limit && may_have_ended) {
+        let may_have_ended =
+            ended_ms < idle_ms && self.oldest_ended != i64::MAX && !is_recent(self.oldest_ended, ended_ms);
+        if self.oldest_timestamp == i64::MAX || (is_recent(self.oldest_timestamp, idle_ms) && !may_have_ended) {
             return 0;
         }
         let before = self.producers.len();
@@ -439,10 +477,11 @@ impl ProducerStates {
         self.producers.retain(|_, entry| {
             // If the clock moved backwards, count the idle time from now.
             entry.last_timestamp = entry.last_timestamp.min(now_ms);
-            let is_idle = entry.transaction_first_offset.is_none();
-            let has_ended = is_idle && entry.coordinator_epoch >= 0;
-            let evict_early = near_limit && has_ended && !is_recent(entry.last_timestamp, ENDED_TXN_RETENTION_MS);
-            let expired = evict_early || (is_idle && !is_recent(entry.last_timestamp, expiration_ms));
+            if entry.transaction_first_offset.is_some() {
+                return true;
+            }
+            let has_ended = entry.coordinator_epoch >= 0;
+            let expired = !is_recent(entry.last_timestamp, if has_ended { ended_ms } else { idle_ms });
             if has_ended && !expired {
                 oldest_ended = oldest_ended.min(entry.last_timestamp);
             }

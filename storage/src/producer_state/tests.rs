@@ -1,8 +1,11 @@
+use std::cell::RefCell;
+
 use super::*;
 use crate::record_batch::HEADER_LEN;
 use proptest::prelude::*;
 
 const LIMIT: usize = 100;
+const DAY_MS: i64 = 86_400_000;
 
 /// The header of a batch at `base_offset`, with `count` sequences starting at `first`.
 fn header(producer_id: i64, epoch: i16, first: i32, count: i32, base_offset: i64) -> BatchHeader {
@@ -249,6 +252,80 @@ fn shared_node_budget_rejects_only_new_producers() {
     assert_eq!(other.check(&header(3, 0, 0, 1, 0)), Ok(SequenceCheck::New));
     let moved = one.in_room(&ProducerBudget::default());
     assert_eq!((moved.len(), budget.used()), (1, 0));
+}
+
+#[test]
+fn full_partition_evicts_its_longest_idle_producers() {
+    let mut states = ProducerStates::new(4);
+    states.record(&with_attributes(1, 0, 0, 1, 0, 0x10), 0);
+    for (id, at_ms) in [(2, 0), (3, DAY_MS / 2), (4, DAY_MS / 2)] {
+        states.record(&header(id, 0, 0, 1, id), at_ms);
+    }
+    let now_ms = DAY_MS / 2 + MIN_EVICTION_IDLE_MS;
+    assert_eq!(states.expire(now_ms, DAY_MS), 1);
+    assert_eq!(Vec::from_iter(states.iter().map(|(id, _)| id)), [1, 3, 4]);
+    assert_eq!(states.expire(now_ms, DAY_MS), 0, "there is room");
+    assert_eq!(
+        states.check(&header(2, 0, 1, 1, 0)),
+        Ok(SequenceCheck::New),
+        "an evicted producer continues"
+    );
+    states.record(&header(2, 0, 1, 1, 5), now_ms);
+    assert_eq!(states.expire(now_ms, DAY_MS), 2);
+    assert_eq!(Vec::from_iter(states.iter().map(|(id, _)| id)), [1, 2]);
+}
+
+#[test]
+fn node_evicts_the_longest_idle_producers_of_all_partitions() {
+    let budget = ProducerBudget::new(10);
+    let logs = [DAY_MS / 2, 0, DAY_MS / 2].map(|at_ms| {
+        let mut states = ProducerStates::new(LIMIT).in_room(&budget);
+        (0..3).for_each(|id| states.record(&header(id, 0, 0, 1, id), at_ms));
+        RefCell::new(states)
+    });
+    let now_ms = DAY_MS / 2 + MIN_EVICTION_IDLE_MS;
+    budget.make_room(&logs, DAY_MS, |log, idle_ms| {
+        _ = log.borrow_mut().evict(now_ms, idle_ms)
+    });
+    assert_eq!((logs.map(|log| log.borrow().len()), budget.evicted()), ([3, 0, 3], 3));
+}
+
+proptest! {
+    /// A leader and a follower with different limits evict at different times, while new producers keep arriving.
+    #[test]
+    fn eviction_keeps_retries_and_open_transactions_on_every_replica(
+        steps in prop::collection::vec((0..200_000i64, 0..8u8, any::<bool>()), 1..120),
+    ) {
+        let budgets = [ProducerBudget::new(12), ProducerBudget::new(5)];
+        let replicas = budgets.each_ref().map(|it| RefCell::new(ProducerStates::new(8).in_room(it)));
+        let (mut now_ms, mut written, mut open) = (0, Vec::new(), Vec::new());
+        for (offset, (pause_ms, action, is_follower)) in (0..).zip(steps) {
+            now_ms += pause_ms;
+            let index = usize::from(is_follower);
+            replicas[index].borrow_mut().expire(now_ms, DAY_MS);
+            budgets[index].make_room(&replicas[index..=index], DAY_MS, |it, idle_ms| _ = it.borrow_mut().evict(now_ms, idle_ms));
+
+            let batch = with_attributes(offset, 0, 0, 1, offset, if action == 0 { 0x10 } else { 0 });
+            replicas[0].borrow_mut().expire(now_ms, DAY_MS);
+            written.retain(|(_, at_ms)| now_ms - at_ms < MIN_EVICTION_IDLE_MS);
+            let is_accepted = replicas[0].borrow().check(&batch).is_ok();
+            prop_assert!(is_accepted || written.len() + open.len() >= 8, "idle producers lock out a new one");
+            if is_accepted {
+                replicas.iter().for_each(|it| it.borrow_mut().record(&batch, now_ms));
+                match action {
+                    0 => open.push(offset),
+                    _ => written.push((batch, now_ms)),
+                }
+            }
+            for replica in replicas.iter().map(RefCell::borrow) {
+                prop_assert_eq!(&Vec::from_iter(replica.open_transactions()), &open);
+                for (batch, _) in &written {
+                    let is_duplicate = matches!(replica.check(batch), Ok(SequenceCheck::Duplicate { .. }));
+                    prop_assert!(is_duplicate, "producer {}", batch.producer_id);
+                }
+            }
+        }
+    }
 }
 
 #[test]

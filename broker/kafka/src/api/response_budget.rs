@@ -1,7 +1,7 @@
 //! Limits the size of one response.
 //!
 //! Like Kafka, Weir responds for every group, resource or key in a request, duplicates included, so a small request
-//! could produce gigabytes. Invariant: a response holds at most [`MAX_RESPONSE_BYTES`] plus its last item. Further
+//! could produce gigabytes. Invariant: a response holds at most [`max_response_bytes`] plus its last item. Further
 //! items get POLICY_VIOLATION, and a request with more than [`MAX_ITEMS`] items closes its connection.
 
 use kafka_protocol::error::ResponseError;
@@ -9,10 +9,13 @@ use kafka_protocol::protocol::Encodable;
 use weir_metrics::{Limit, LimitCounters};
 use weir_network::connection::Outcome;
 
-/// The approximate limit for one response, counting both its in-memory and its encoded form.
-pub(super) const MAX_RESPONSE_BYTES: usize = 32 << 20;
+/// The approximate limit for one response, counting both its in-memory and its encoded form. Large responses are built one at a
+/// time, and tools ask for the offsets of all groups at once.
+fn max_response_bytes() -> usize {
+    (storage::memory::total().unwrap_or(0) / 64).clamp(32 << 20, 512 << 20)
+}
 
-/// The maximum number of groups, resources or keys in a request. Higher than the default limits on how many can exist.
+/// The maximum number of groups, resources or keys in a request.
 pub(super) const MAX_ITEMS: usize = 100_000;
 
 /// The error for items that do not fit into the response.
@@ -31,7 +34,7 @@ impl<'a> ResponseBudget<'a> {
     /// Rejections are counted in `limits`.
     pub(super) fn new(limits: &'a LimitCounters) -> Self {
         Self {
-            left: MAX_RESPONSE_BYTES,
+            left: max_response_bytes(),
             limits,
         }
     }

@@ -1,8 +1,16 @@
 //! Applies the settings to the memory budgets: an explicit value overrides a budget's share of the total.
 
 use storage::memory::{self, Budget};
+use storage::producer_state::ProducerBudget;
 
 use super::{Origin, Settings};
+
+/// The limits that count items, each with the budget that its default follows and the bytes per item.
+const COUNTED_LIMITS: [(&str, Budget, usize); 3] = [
+    ("weir.max.producer.ids", Budget::Producers, ProducerBudget::ENTRY_BYTES),
+    ("weir.max.fetch.session.partitions", Budget::Sessions, 256),
+    ("weir.max.groups", Budget::Offsets, 512),
+];
 
 #[doc(hidden)]
 impl Settings {
@@ -21,6 +29,20 @@ impl Settings {
             Some(bytes) => usize::try_from(bytes.max(0)).unwrap_or(usize::MAX),
             None => budget.of(self.total_memory()),
         }
+    }
+
+    /// The value in effect of a limit whose default follows the memory.
+    pub fn scaled_count(&self, name: &str) -> usize {
+        let default = self
+            .scaled_default(name)
+            .filter(|_| self.origin(name) == Origin::Default);
+        default.unwrap_or_else(|| self.count(name))
+    }
+
+    /// The default for this broker's memory, if `name` is a limit that counts items and follows the memory.
+    pub fn scaled_default(&self, name: &str) -> Option<usize> {
+        let (_, budget, item_bytes) = COUNTED_LIMITS.iter().find(|(limit, ..)| *limit == name)?;
+        Some(budget.of(self.total_memory()) / item_bytes)
     }
 }
 
@@ -51,6 +73,12 @@ mod tests {
                 "{name}"
             );
             assert_eq!(settings(&[small, (name, full)]).memory(budget), full, "{name}");
+        }
+        for (name, ..) in COUNTED_LIMITS {
+            let full = settings(&[large]).scaled_count(name);
+            assert_eq!(Settings::default().count(name), full, "{name}");
+            assert!(settings(&[small]).scaled_count(name) < full, "{name}");
+            assert_eq!(settings(&[small, (name, full)]).scaled_count(name), full, "{name}");
         }
     }
 }

@@ -91,7 +91,7 @@ impl NodeConfig {
                 id_expiration_ms: unsigned("producer.id.expiration.ms"),
                 id_expiration_check_interval_ms: unsigned("producer.id.expiration.check.interval.ms"),
                 max_ids_per_partition: settings.count("weir.max.producer.ids.per.partition"),
-                max_ids: settings.count("weir.max.producer.ids"),
+                max_ids: settings.scaled_count("weir.max.producer.ids"),
             },
             settings,
         })

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use consensus::Durability;
 use storage::log::LogConfig;
+use storage::producer_state::ProducerBudget;
 use storage::record_batch::ProduceRules;
 
 use super::RemoteRules;
@@ -18,6 +19,11 @@ pub trait TopicSettings: Send + Sync {
     /// Resolves a partition's tiered storage settings.
     fn remote_rules(&self, settings: &PartitionSettings, overrides: &Overrides, _broker: &Overrides) -> RemoteRules {
         RemoteRules::resolve(settings, overrides, |_| None)
+    }
+
+    /// The limit on the producers of all partitions, if there is one.
+    fn producer_budget(&self) -> Option<&ProducerBudget> {
+        None
     }
 }
 

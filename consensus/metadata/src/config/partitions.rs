@@ -85,6 +85,10 @@ impl TopicSettings for ConfiguredTopics {
         self.settings_cache(broker).settings(overrides, kind, &self.producers)
     }
 
+    fn producer_budget(&self) -> Option<&ProducerBudget> {
+        Some(&self.producers)
+    }
+
     fn remote_rules(&self, settings: &PartitionSettings, overrides: &Overrides, broker: &Overrides) -> RemoteRules {
         RemoteRules::resolve(settings, overrides, |name| {
             let cache = self.settings_cache(broker);

@@ -1,4 +1,4 @@
-//! Releases unused resources: expired producers, waiters of closed connections, and memory maps of index files.
+//! Releases unused resources: expired and long-idle producers, waiters of closed connections, and memory maps of index files.
 
 use std::sync::Arc;
 
@@ -49,13 +49,26 @@ impl IdleCleanup {
     pub(crate) fn release_idle_resources(&self, dir: &crate::store::dirs::LogDir) {
         let is_agreed = self.context.clock.agreed_wall_ms().is_some();
         let wall = self.adjust_for_clock_jump();
-        for partition in self.hosted.topics.load_full().partitions_in(dir) {
+        let topics = self.hosted.topics.load_full();
+        let (partitions, mut config) = (Vec::from_iter(topics.partitions_in(dir)), None);
+        for partition in &partitions {
             partition.reader().release_idle_indexes();
             partition.prune_waiters();
             partition.age_recent_writes();
             if is_agreed {
-                let _ = partition.with_replica(|replica| replica.with_log(|log| log.expire_producers(wall)));
+                let expire = |log: &mut Log| {
+                    log.expire_producers(wall);
+                    config.get_or_insert_with(|| log.config().clone());
+                };
+                let _ = partition.with_replica(|replica| replica.with_log(expire));
             }
         }
+        // All logs have the same budget and expiration time.
+        let Some(config) = config else { return };
+        config
+            .producer_room
+            .make_room(&partitions, config.producer_expiration_ms, |partition, idle_ms| {
+                let _ = partition.with_replica(|replica| replica.with_log(|log| log.evict_producers(wall, idle_ms)));
+            });
     }
 }

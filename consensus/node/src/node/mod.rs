@@ -214,6 +214,11 @@ impl Node {
         self.reconciler.broker_overrides(image)
     }
 
+    /// The limit on the producers of all partitions, if there is one.
+    pub fn producer_budget(&self) -> Option<&storage::producer_state::ProducerBudget> {
+        self.reconciler.settings.producer_budget()
+    }
+
     /// The producer ids at or above `first` in any partition's producer state. Empty unless the metadata lost an id
     /// allocation or a client invented an id.
     pub fn producer_ids_from(&self, first: i64) -> BTreeSet<i64> {

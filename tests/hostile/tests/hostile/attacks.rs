@@ -37,6 +37,11 @@ fn good_clients_do_not_notice_attacks() {
         ("weir.max.partitions", "1000"),
         ("weir.max.producer.ids.per.partition", "20000"),
         ("weir.max.config.bytes", "4000000"),
+        // These defaults follow the machine's memory.
+        ("weir.memory.bytes", "2147483648"),
+        ("weir.max.offsets.bytes", "33554432"),
+        ("weir.max.groups", "100000"),
+        ("weir.max.fetch.session.partitions", "50000"),
     ];
     prepare();
     let attacks = |broker: &Broker| ATTACKS.iter().map(|attack| (*attack, broker.address)).collect();
