@@ -57,6 +57,11 @@ impl Drop for Charge {
     }
 }
 
+/// Whether the budget is exhausted. If so, counts a rejection.
 pub(crate) fn is_exhausted() -> bool {
-    USED.load(Relaxed) > Budget::Redis.bytes()
+    let is_exhausted = USED.load(Relaxed) > Budget::Redis.bytes();
+    if is_exhausted {
+        Budget::Redis.record_exhaustion();
+    }
+    is_exhausted
 }

@@ -1,6 +1,6 @@
 //! A node's Pub/Sub subscriptions. Channels are scoped to a table.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -68,10 +68,11 @@ struct Inbox {
     notify: Notify,
 }
 
+/// A subscriber's backlog. It counts against the memory budget until it is dropped.
 #[derive(Default)]
-struct UnreadMessages {
+pub struct UnreadMessages {
     /// Each message with the pattern that it matched, if any.
-    messages: Vec<(Option<Bytes>, Message)>,
+    messages: VecDeque<(Option<Bytes>, Message)>,
     bytes: usize,
     charge: Charge,
 }
@@ -134,7 +135,7 @@ impl Subscriptions {
                         ..UnreadMessages::default()
                     }
                 }
-                false => unread.messages.push((pattern.cloned(), message.clone())),
+                false => unread.messages.push_back((pattern.cloned(), message.clone())),
             }
             inbox.notify.notify_one();
         });
@@ -243,18 +244,36 @@ impl Listener {
         self.inbox.notify.notified().await;
     }
 
+    /// Takes the pending messages. Returns `None` if messages were lost to an overflow.
+    pub fn take_unread(&self) -> Option<UnreadMessages> {
+        Some(std::mem::take(&mut *self.inbox.unread.lock())).filter(|unread| unread.bytes <= MAX_UNREAD_BYTES)
+    }
+
     /// Appends the pending messages to `out`. Returns false if messages were lost to an overflow.
     pub fn tell(&self, out: &mut Replies) -> bool {
-        let unread = std::mem::take(&mut *self.inbox.unread.lock());
-        for (pattern, message) in unread.messages {
-            out.push(3 + usize::from(pattern.is_some()));
-            out.bulk(if pattern.is_some() { b"pmessage" } else { b"message" });
-            pattern
-                .iter()
-                .chain([&message.channel, &message.text])
-                .for_each(|word| out.bulk(word));
+        let Some(mut unread) = self.take_unread() else {
+            return false;
+        };
+        while let Some(payload) = unread.begin_next(out) {
+            out.bulk(&payload);
         }
-        unread.bytes <= MAX_UNREAD_BYTES
+        true
+    }
+}
+
+impl UnreadMessages {
+    /// Whether all messages have been taken.
+    pub fn is_empty(&self) -> bool {
+        self.messages.is_empty()
+    }
+
+    /// Appends the next message to `out`, except for its payload. The caller must send that as a bulk string.
+    pub fn begin_next(&mut self, out: &mut Replies) -> Option<Bytes> {
+        let (pattern, message) = self.messages.pop_front()?;
+        out.push(3 + usize::from(pattern.is_some()));
+        out.bulk(if pattern.is_some() { b"pmessage" } else { b"message" });
+        pattern.iter().chain([&message.channel]).for_each(|word| out.bulk(word));
+        Some(message.text)
     }
 }
 

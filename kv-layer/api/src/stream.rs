@@ -93,6 +93,11 @@ impl ChunkBuffer {
         std::mem::replace(&mut self.0, rest)
     }
 
+    /// The size of the incomplete line or event.
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

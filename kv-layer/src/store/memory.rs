@@ -82,7 +82,7 @@ impl Memory {
     }
 
     /// The bytes that cannot be evicted.
-    pub(crate) fn unevictable_bytes(&self) -> usize {
+    pub fn unevictable_bytes(&self) -> usize {
         self.required.load(Ordering::Relaxed)
     }
 

@@ -111,6 +111,7 @@ impl WorkerPool {
             .response_memory
             .clone()
             .try_acquire_many_owned(bytes)
+            .inspect_err(|_| storage::memory::Budget::Console.record_exhaustion())
             .map_err(|_| busy())?;
         Ok(Bytes::from_owner(PendingResponse { text, _permit }))
     }

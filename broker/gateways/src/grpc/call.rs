@@ -112,7 +112,11 @@ impl Channel {
             let Some((messages, result)) = chunk else {
                 return lines.end();
             };
-            sender.send(messages, &self.client).await?;
+            let charge = &mut stream.charge;
+            charge.set(messages.bytes());
+            sender
+                .send_charged(messages, &self.client, || charge.is_exhausted())
+                .await?;
             result?;
         }
     }

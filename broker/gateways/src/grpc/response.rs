@@ -58,14 +58,24 @@ impl MessageSender {
     /// Sends messages, charging them to the response memory budget until the client has read them.
     pub(super) async fn send(&mut self, messages: Messages, client: &ClientConnection) -> Result<(), Status> {
         let _share = client.charge_response_memory(messages.bytes());
+        self.send_charged(messages, client, || !client.responses.is_available())
+            .await
+    }
+
+    /// Sends messages whose memory the caller has charged to a budget. `is_contended` tells whether others wait for it.
+    pub(super) async fn send_charged(
+        &mut self,
+        messages: Messages,
+        client: &ClientConnection,
+        is_contended: impl Fn() -> bool + Copy,
+    ) -> Result<(), Status> {
         for whole in messages.into_pieces() {
             // Chunks are copied, because one unread slice would keep the whole buffer alive.
             for chunk in whole.chunks(PIECE_BYTES) {
-                let sent =
-                    tokio::time::timeout(client.body_timeout, self.chunks.send(Bytes::copy_from_slice(chunk))).await;
-                if !matches!(sent, Ok(Ok(()))) {
-                    let message = format!("the client has read nothing for {:?}", client.body_timeout);
-                    return Err(failed(Code::Unavailable, "unavailable", &message));
+                let sent = self.chunks.send(Bytes::copy_from_slice(chunk));
+                if !matches!(client.await_reader(sent, is_contended).await, Some(Ok(()))) {
+                    let message = "the client has read nothing for too long: read the responses as they arrive";
+                    return Err(failed(Code::Unavailable, "unavailable", message));
                 }
                 self.is_mid_message = true;
             }

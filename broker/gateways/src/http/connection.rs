@@ -1,7 +1,7 @@
 //! A client connection of HTTP or gRPC. Its request and response bodies count against the same memory budgets as Kafka's.
 
 use std::net::IpAddr;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -27,7 +27,9 @@ const MIN_RESERVATION_BYTES: usize = 256 << 10;
 const MAX_DISCARD_BYTES: usize = 64 << 20;
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 /// Responses are passed to hyper in chunks of this size, so that unread bytes stay charged.
-const CHUNK_BYTES: usize = 64 << 10;
+pub(super) const CHUNK_BYTES: usize = 64 << 10;
+/// While others wait for the memory that a client holds, its timeout for reading is divided by this.
+const CONTENDED_TIMEOUT_DIVISOR: u32 = 15;
 
 pub(crate) struct ClientConnection {
     address: IpAddr,
@@ -127,6 +129,24 @@ impl ClientConnection {
         let mut share = self.responses.new_share();
         share.set(bytes as u64);
         share
+    }
+
+    /// Waits until the client has made room for a part of a response. Returns `None` on timeout, which comes early if the memory
+    /// of the response `is_contended`.
+    pub(crate) async fn await_reader<T>(
+        &self,
+        sent: impl Future<Output = T>,
+        is_contended: impl Fn() -> bool,
+    ) -> Option<T> {
+        let mut sent = pin!(sent);
+        for _ in 0..CONTENDED_TIMEOUT_DIVISOR {
+            match tokio::time::timeout(self.body_timeout / CONTENDED_TIMEOUT_DIVISOR, sent.as_mut()).await {
+                Ok(sent) => return Some(sent),
+                Err(_) if is_contended() => break,
+                Err(_) => {}
+            }
+        }
+        None
     }
 
     /// A response body that is charged until the client has read it.

@@ -12,8 +12,9 @@ use serde_json::Value;
 use table_api::{ApiError, Chunk, Reply};
 use tokio::sync::mpsc;
 
+use super::connection::CHUNK_BYTES;
 use super::{ClientConnection, request};
-use crate::service::{Outcome, REQUEST_TIMEOUT, ReplyStream, Result, offload_if_large};
+use crate::service::{Outcome, ReplyStream, Result, offload_if_large};
 
 /// Encodes `outcome` as a response. `headers` are the request's headers.
 pub(super) async fn encode(outcome: Outcome, headers: &HeaderMap, client: &Arc<ClientConnection>) -> Result<Response> {
@@ -91,10 +92,12 @@ fn streaming_response(mut stream: Box<ReplyStream>, client: Arc<ClientConnection
     let task = tokio::spawn(async move {
         let feed = async {
             while let Some(text) = stream.next(Chunk::into_json).await.ok()? {
-                let sent = sender.send((client.charge_response_memory(text.len()), text));
-                match is_watch {
-                    true => sent.await.ok()?,
-                    false => tokio::time::timeout(REQUEST_TIMEOUT, sent).await.ok()?.ok()?,
+                let charge = &mut stream.charge;
+                charge.set(text.len());
+                // Pieces are copied, because one unread slice would keep the whole chunk alive.
+                for piece in text.chunks(CHUNK_BYTES) {
+                    let room = client.await_reader(sender.reserve(), || charge.is_exhausted());
+                    room.await?.ok()?.send(piece.to_vec());
                 }
             }
             Some(())
@@ -106,7 +109,7 @@ fn streaming_response(mut stream: Box<ReplyStream>, client: Arc<ClientConnection
         }
     });
     let body = stream::try_unfold((chunks, task), async |(mut chunks, task)| match chunks.recv().await {
-        Some((_share, text)) => Ok(Some((text, (chunks, task)))),
+        Some(text) => Ok(Some((text, (chunks, task)))),
         // An interrupted response must not look complete.
         None => task
             .await?

@@ -38,6 +38,8 @@ const MIN_SPARE_BYTES: usize = 4 << 10;
 const YIELD_AFTER: Duration = Duration::from_millis(2);
 /// Replies are written in chunks of this size, so that unread data does not pile up in another buffer.
 const CHUNK_BYTES: usize = 64 << 10;
+/// A larger Pub/Sub payload is sent without a copy. Smaller ones are sent together, once they add up to this.
+const MAX_COPIED_BYTES: usize = 24 << 10;
 /// Before the broker closes a connection, it discards input up to this size and time.
 const DRAIN_LIMITS: (usize, Duration) = (64 << 20, Duration::from_secs(5));
 
@@ -206,16 +208,34 @@ impl Connection {
         let Some(listener) = &self.runner.session.subscriber else {
             return Ok(());
         };
-        // Waits for response memory, because each subscriber gets its own copy of a message.
-        self.response_memory.room().free().await;
-        if !listener.tell(&mut self.out) {
+        let mut unread = listener.take_unread().ok_or(CloseReason::SubscriberDropped)?;
+        if unread.is_empty() {
+            return Ok(());
+        }
+        if self
+            .access
+            .as_ref()
+            .is_some_and(|access| !access.may_receive_messages(listener.table()))
+        {
             return Err(CloseReason::SubscriberDropped);
         }
-        match &self.access {
-            _ if self.out.is_empty() => Ok(()),
-            Some(access) if !access.may_receive_messages(listener.table()) => Err(CloseReason::SubscriberDropped),
-            _ => self.send_replies().await,
+        // All subscribers share a payload. None copies much of it, so those that do not read hold no response memory.
+        while let Some(payload) = unread.begin_next(&mut self.out) {
+            if payload.len() <= MAX_COPIED_BYTES {
+                self.out.bulk(&payload);
+            } else {
+                self.out.append(format!("${}\r\n", payload.len()).as_bytes());
+                self.send_replies().await?;
+                for chunk in payload.chunks(CHUNK_BYTES) {
+                    self.stream.write_all(chunk).await?;
+                }
+                self.out.append(b"\r\n");
+            }
+            if self.out.len() >= MAX_COPIED_BYTES {
+                self.send_replies().await?;
+            }
         }
+        self.send_replies().await
     }
 
     /// Waits until the blocked command should be retried. Keeps reading to detect a disconnect, so that no element is

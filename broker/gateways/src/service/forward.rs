@@ -28,6 +28,8 @@ pub(super) const FORWARDED: HeaderName = HeaderName::from_static("weir-passed-on
 const HOST: HeaderValue = HeaderValue::from_static("weir");
 /// A connection that has been idle this long is not reused: the other node may be about to close it.
 const MAX_IDLE: Duration = Duration::from_secs(30);
+/// How far a connection reads ahead, which no budget counts. A relayed response keeps this much while its client does not read.
+const MAX_BUFFER_BYTES: usize = 64 << 10;
 /// Hop-by-hop headers, and those that this node has already checked.
 const NOT_FORWARDED: [HeaderName; 7] = [
     header::AUTHORIZATION,
@@ -147,7 +149,11 @@ impl Forwarder {
 
     async fn connect(&self, node: i32, time_limit: Duration) -> io::Result<SendRequest<Body>> {
         let stream = timeout(time_limit, self.peers.reach(Some(node))).await??;
-        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
+        let (sender, connection) = http1::Builder::new()
+            .max_buf_size(MAX_BUFFER_BYTES)
+            .handshake(TokioIo::new(stream))
+            .await
+            .map_err(io::Error::other)?;
         let peers = self.peers.clone();
         tokio::spawn(async move {
             tokio::select! { _ = connection => {}, _ = peers.stalled(node) => {} }

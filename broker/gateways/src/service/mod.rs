@@ -19,6 +19,7 @@ mod row;
 mod search;
 mod split;
 mod stream;
+mod stream_memory;
 mod transaction;
 mod view;
 

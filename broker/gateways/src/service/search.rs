@@ -47,7 +47,10 @@ impl SearchSlots {
         is_scan: bool,
         context: RequestContext<'_>,
     ) -> Result<Option<OwnedSemaphorePermit>> {
-        let full = |_| ApiError::unavailable("too many queries are waiting: try again");
+        let full = |_| {
+            Budget::Queries.record_exhaustion();
+            ApiError::unavailable("too many queries are waiting: try again")
+        };
         let _queued = self.queue.try_acquire().map_err(full)?;
         let slots = if is_scan { &self.scans } else { &self.indexed };
         Ok(acquire_with_memory(slots, context.connection.map(|(memory, _)| memory)).await)

@@ -1,7 +1,7 @@
 //! Streams: all rows of a query, or the changes of a table, from this node or another.
 //!
 //! A chunk is read only when the gateway asks for it. A stream of any length therefore needs little memory, and a slow client holds
-//! neither a thread nor a query slot.
+//! neither a thread nor a query slot. Its one chunk counts against the [memory of streams](super::stream_memory).
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -15,14 +15,16 @@ use model::{AsStored, Condition, Find, From, KvRow, Matcher, Select, Values, Wat
 use table_api::{ApiError, Chunk, ChunkBuffer, Item, Search, check_has_fields};
 use tables::{Matches, Rows, Topic, Watch, block_on};
 use tokio::task::spawn_blocking;
-use weir_network::connection::response_memory::ResponseReservation;
 
 use super::gather::MergedStream;
 use super::search::SearchSlots;
+use super::stream_memory::{SMALL_CHUNK_BYTES, StreamCharge};
 use super::{Outcome, RequestContext, Result, offload_if_large, panic_error};
 
 /// A chunk of rows ends with the row that reaches this size.
 const CHUNK_BYTES: usize = 256 << 10;
+/// Charged for a large row from another node as soon as it begins to arrive, when its size is still unknown.
+const REMOTE_ROW_BYTES: usize = 1 << 20;
 /// The chunk size for row blocks, which are not copied.
 #[cfg(feature = "sql")]
 const BLOCK_CHUNK_BYTES: usize = 768 << 10;
@@ -37,7 +39,8 @@ pub(crate) struct ReplyStream {
     /// `None` after the end.
     source: Option<Source>,
     is_watch: bool,
-    memory: Option<ResponseReservation>,
+    /// The memory of the last chunk, until the next one is requested.
+    pub(crate) charge: StreamCharge,
     slots: Option<Arc<SearchSlots>>,
     /// Checks before each chunk that the caller may still read.
     pub(super) guard: Option<Box<dyn Fn() -> Result<()> + Send + Sync>>,
@@ -134,7 +137,7 @@ pub(super) fn stream_outcome(source: Source, context: RequestContext<'_>, slots:
             source => matches!(source, Source::Changes(_) | Source::Remote(.., true)),
         },
         source: Some(source),
-        memory: context.connection.map(|(memory, _)| memory.clone()),
+        charge: StreamCharge::new(context.connection.is_some()),
         slots,
         guard: None,
     }))
@@ -148,12 +151,13 @@ impl ReplyStream {
     /// The next chunk, encoded on the thread that read it; `None` at the end. A watch ends if its table is deleted or its node is cut
     /// off from the leader. Dropping the future ends the stream.
     pub(crate) async fn next<T: Send + 'static>(&mut self, encode: fn(Chunk) -> T) -> Result<Option<T>> {
+        self.charge.set(0);
+        let (slots, mut is_admitted) = (self.slots.as_deref(), false);
         let chunk = loop {
             match self.source.take() {
                 None => return Ok(None),
                 Some(Source::Rows(mut reader)) => {
-                    wait_for_memory(self.memory.as_ref()).await;
-                    let _slot = SearchSlots::acquire_for_chunk(self.slots.as_deref()).await;
+                    let _slot = self.charge.admit(|| SearchSlots::acquire_for_chunk(slots)).await;
                     let read = spawn_blocking(move || {
                         let (items, is_end) = block_on(reader.read());
                         (
@@ -163,20 +167,21 @@ impl ReplyStream {
                     });
                     let chunk;
                     (self.source, chunk) = read.await.map_err(|_| panic_error())?;
-                    let Some(chunk) = chunk else { continue };
+                    let Some((chunk, bytes)) = chunk else { continue };
+                    self.charge.set(bytes);
                     break chunk;
                 }
                 Some(Source::Changes(watcher)) => {
-                    let Some((watcher, chunk)) = watcher.next(self.slots.as_deref(), encode).await else {
+                    let Some((watcher, chunk)) = watcher.next(slots, &mut self.charge, encode).await else {
                         continue;
                     };
                     self.source = Some(Source::Changes(watcher));
-                    wait_for_memory(self.memory.as_ref()).await;
                     break chunk;
                 }
                 Some(Source::Merged(mut merged)) => {
-                    wait_for_memory(self.memory.as_ref()).await;
+                    // The parts have waited for memory already.
                     let Some(chunk) = merged.next().await? else { continue };
+                    self.charge.set(chunk.size());
                     self.source = Some(Source::Merged(merged));
                     break offload_if_large(chunk.size(), move || encode(chunk)).await?;
                 }
@@ -191,6 +196,17 @@ impl ReplyStream {
                             ));
                         }
                     };
+                    let held = text.len() + buffer.len();
+                    if text.is_empty() && held > SMALL_CHUNK_BYTES && !std::mem::replace(&mut is_admitted, true) {
+                        self.charge.admit(|| std::future::ready(())).await;
+                    }
+                    if is_admitted || !text.is_empty() {
+                        self.charge.set(if text.is_empty() {
+                            held.max(REMOTE_ROW_BYTES)
+                        } else {
+                            held
+                        });
+                    }
                     self.source = Some(Source::Remote(body, buffer, is_watch));
                     if !text.is_empty() {
                         break offload_if_large(text.len(), move || encode(Chunk::from_json(&text, is_watch))).await?;
@@ -241,14 +257,11 @@ impl ReplyStream {
     }
 }
 
-async fn wait_for_memory(memory: Option<&ResponseReservation>) {
-    if let Some(memory) = memory {
-        memory.free().await;
-    }
-}
-
-fn encode_non_empty<T>(items: Vec<Item>, encode: fn(Chunk) -> T) -> Option<T> {
-    (!items.is_empty()).then(|| encode(Chunk(items)))
+/// Returns the encoded chunk and its approximate size.
+fn encode_non_empty<T>(items: Vec<Item>, encode: fn(Chunk) -> T) -> Option<(T, usize)> {
+    let chunk = Some(Chunk(items)).filter(|chunk| !chunk.0.is_empty())?;
+    let bytes = chunk.size();
+    Some((encode(chunk), bytes))
 }
 
 impl RowSource {
@@ -307,6 +320,7 @@ impl Watcher {
     async fn next<T: Send + 'static>(
         mut self: Box<Self>,
         slots: Option<&SearchSlots>,
+        charge: &mut StreamCharge,
         encode: fn(Chunk) -> T,
     ) -> Option<(Box<Self>, T)> {
         let mut deadline = Instant::now();
@@ -322,14 +336,9 @@ impl Watcher {
                 None => Some(encode(Chunk(vec![self.event(None)]))),
                 Some(waited) => {
                     waited.ok()?;
-                    let _slot = SearchSlots::acquire_for_chunk(slots).await;
-                    let read = spawn_blocking(move || {
-                        let chunk = self.watch.read().map(|()| encode_non_empty(self.take_events(), encode));
-                        (self, chunk)
-                    });
                     let chunk;
-                    (self, chunk) = read.await.ok()?;
-                    chunk.ok()?
+                    (self, chunk) = self.read(slots, charge, encode).await?;
+                    chunk
                 }
             };
             if self.confirmed.get_or_insert_with(Instant::now).elapsed() >= HEARTBEAT {
@@ -339,6 +348,42 @@ impl Watcher {
             if let Some(chunk) = chunk {
                 return Some((self, chunk));
             }
+        }
+    }
+
+    /// Reads the next changes. Their size is unknown before, so if they are large and memory is exhausted, it discards them and
+    /// reads them again later.
+    async fn read<T: Send + 'static>(
+        mut self: Box<Self>,
+        slots: Option<&SearchSlots>,
+        charge: &mut StreamCharge,
+        encode: fn(Chunk) -> T,
+    ) -> Option<(Box<Self>, Option<T>)> {
+        let mut slot = SearchSlots::acquire_for_chunk(slots).await;
+        let mut max_bytes = if charge.is_exhausted() {
+            SMALL_CHUNK_BYTES
+        } else {
+            usize::MAX
+        };
+        loop {
+            let read = spawn_blocking(move || {
+                self.watch.read().ok()?;
+                let fits = self.watch.buffered_bytes() <= max_bytes;
+                if !fits {
+                    self.watch.discard_buffered();
+                }
+                let chunk = fits.then(|| encode_non_empty(self.take_events(), encode));
+                Some((self, chunk))
+            });
+            let chunk;
+            (self, chunk) = read.await.ok()??;
+            if let Some(chunk) = chunk {
+                charge.set(chunk.as_ref().map_or(0, |(_, bytes)| *bytes));
+                return Some((self, chunk.map(|(chunk, _)| chunk)));
+            }
+            drop(slot);
+            slot = charge.admit(|| SearchSlots::acquire_for_chunk(slots)).await;
+            max_bytes = usize::MAX;
         }
     }
 

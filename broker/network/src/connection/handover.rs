@@ -5,7 +5,7 @@
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::{fmt, io};
 
 use bytes::{Buf, BytesMut};
@@ -16,7 +16,7 @@ use tokio::time::{Instant, Sleep};
 use super::Control;
 use super::budget::Budget;
 use super::foreign::Foreign;
-use super::limits::Limits;
+use super::limits::{CONTENDED, Limits};
 use super::response_memory::ResponseMemory;
 use super::stream::Stream;
 use crate::authentication::IncomingConnection;
@@ -86,8 +86,8 @@ pub struct HandedOver {
     pub(super) stream: Stream,
     pub(super) bytes_in: Counter,
     pub(super) bytes_out: Counter,
-    /// Runs while a write is blocked because the client does not read.
-    pub(super) write_timeout: Option<Pin<Box<Sleep>>>,
+    /// Runs while a write is blocked because the client does not read, with the time at which it blocked.
+    pub(super) write_timeout: Option<(Pin<Box<Sleep>>, Instant)>,
 }
 
 /// The memory budgets shared by all connections.
@@ -99,17 +99,23 @@ pub struct SharedMemory {
 }
 
 impl HandedOver {
-    /// Fails a write that has been blocked for longer than the frame timeout.
+    /// Fails a write that has been blocked for longer than the frame timeout, or for a part of it while requests wait for response
+    /// memory.
     fn with_timeout<T>(&mut self, polled: Poll<io::Result<T>>, cx: &mut Context<'_>) -> Poll<io::Result<T>> {
         if polled.is_ready() {
             self.write_timeout = None;
             return polled;
         }
-        let deadline = Instant::now() + self.limits.frame_timeout;
-        let timeout = self
-            .write_timeout
-            .get_or_insert_with(|| Box::pin(tokio::time::sleep_until(deadline)));
-        timeout.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
+        let step = self.limits.frame_timeout / CONTENDED.0;
+        let start = || (Box::pin(tokio::time::sleep(step)), Instant::now());
+        let (timer, since) = self.write_timeout.get_or_insert_with(start);
+        loop {
+            ready!(timer.as_mut().poll(cx));
+            if since.elapsed() >= self.limits.frame_timeout || self.memory.answers.is_exhausted_for(self.address) {
+                return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+            }
+            timer.as_mut().reset(Instant::now() + step);
+        }
     }
 }
 

@@ -61,6 +61,12 @@ impl ResponseMemory {
     fn is_full(&self) -> bool {
         self.bytes.load(Relaxed) >= self.limit
     }
+
+    /// Whether memory is exhausted and `address` holds some, so that its other requests wait.
+    pub(super) fn is_exhausted_for(&self, address: IpAddr) -> bool {
+        let holds_some = |usage: &Arc<AddressUsage>| usage.bytes.load(Relaxed) > 0;
+        self.is_full() && self.addresses.lock().get(&address).is_some_and(holds_some)
+    }
 }
 
 impl Collector for ResponseMemory {
@@ -154,7 +160,7 @@ impl ResponseReservation {
     }
 
     /// Whether memory is below the limit or this address holds none.
-    pub(super) fn is_available(&self) -> bool {
+    pub fn is_available(&self) -> bool {
         !self.0.global.is_full() || self.0.usage.bytes.load(Relaxed) == 0
     }
 

@@ -279,6 +279,24 @@ impl Watch {
         Ok(())
     }
 
+    /// The size of the keys and values that were read but not yet delivered.
+    pub fn buffered_bytes(&self) -> usize {
+        let size = |change: &Change| match change {
+            Change::Put(row) => row.key.len() + row.value.len(),
+            Change::Delete { key, .. } => key.len(),
+            Change::Restart => 0,
+        };
+        self.changes.iter().map(size).sum()
+    }
+
+    /// Frees the changes that were read but not yet delivered. The next [`Watch::read`] reads them again.
+    pub fn discard_buffered(&mut self) {
+        self.changes.retain(|change| matches!(change, Change::Restart));
+        for watched in &mut self.partitions {
+            watched.next = watched.delivered;
+        }
+    }
+
     /// Waits until there is something to read. Fails if a table goes out of service.
     pub async fn wait(&self) -> Result<()> {
         loop {

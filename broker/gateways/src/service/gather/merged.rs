@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 
 use super::watch::OpenWatch;
 use super::{SubRequestResult, wait_for_node_failure};
+use crate::service::stream_memory::StreamCharge;
 use crate::service::{Outcome, Result, panic_error, unexpected_reply};
 
 pub(in crate::service) struct MergedStream {
@@ -38,7 +39,7 @@ enum Kind {
 /// Each part is read by a task, so that none holds a query slot while the client is slow. It is at most one chunk ahead.
 struct SubStreams {
     sets: Vec<PartitionSet>,
-    chunks: mpsc::Receiver<(usize, Result<Option<Chunk>>)>,
+    chunks: mpsc::Receiver<(usize, Result<Option<Chunk>>, StreamCharge)>,
     /// The number of part streams still open.
     open: usize,
     _tasks: JoinSet<()>,
@@ -61,7 +62,7 @@ impl SubStreams {
                         reason = wait_for_node_failure(&local, node) => Err(ApiError::unavailable(reason)),
                     };
                     let is_last = !matches!(chunk, Ok(Some(_)));
-                    if sender.send((index, chunk)).await.is_err() || is_last {
+                    if sender.send((index, chunk, stream.charge.take())).await.is_err() || is_last {
                         return;
                     }
                 }
@@ -112,8 +113,8 @@ impl MergedStream {
                 Kind::Watch { received, .. } => received.pop_front(),
                 Kind::Rows { .. } => None,
             };
-            let (index, chunk) = match received {
-                Some((index, chunk)) => (index, Ok(Some(chunk))),
+            let (index, chunk, _charge) = match received {
+                Some((index, chunk)) => (index, Ok(Some(chunk)), StreamCharge::default()),
                 None => self.parts.chunks.recv().await.ok_or_else(panic_error)?,
             };
             match chunk {
@@ -193,8 +194,8 @@ mod tests {
             Ok(Some(Chunk(vec![Item::Row(row, Values::Json)])))
         };
         let failure = Err(ApiError::unavailable("node 2 has stopped responding"));
-        for message in [(0, row()), (1, failure), (0, row())] {
-            sender.try_send(message).unwrap();
+        for (part, chunk) in [(0, row()), (1, failure), (0, row())] {
+            sender.try_send((part, chunk, StreamCharge::default())).unwrap();
         }
         let parts = SubStreams {
             sets: Vec::new(),
