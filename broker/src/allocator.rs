@@ -27,8 +27,8 @@ thread_local! {
     static NEXT_COLLECTION: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
-/// Only a heap's own thread can collect it, so each does that while it allocates. An idle thread keeps at most what it used in its
-/// last interval.
+/// Only a heap's own thread can collect it, so each does that while it allocates. A thread that may fall idle after a burst
+/// must therefore allocate [`MIN_TIMED_BYTES`] periodically, as the broker's workers do.
 pub(crate) struct Allocator {
     pub(crate) collection_interval: Duration,
 }

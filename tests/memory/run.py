@@ -19,6 +19,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from itertools import islice
 from pathlib import Path
 
 MIB = 1 << 20
@@ -43,13 +44,14 @@ AMPLIFIERS = [
 
 class Broker:
     def __init__(self, process: subprocess.Popen[str]) -> None:
-        self.process, self.port, self.peak = process, 0, 0
+        self.process, self.port, self.now, self.peak = process, 0, 0, 0
         threading.Thread(target=self.watch, daemon=True).start()
 
     def watch(self) -> None:
         with contextlib.suppress(OSError):
             while found := re.search(r"RssAnon:\s+(\d+)", Path(f"/proc/{self.process.pid}/status").read_text()):
-                self.peak = max(self.peak, int(found[1]) >> 10)
+                self.now = int(found[1]) >> 10
+                self.peak = max(self.peak, self.now)
                 if self.peak > 2048:
                     self.process.kill()
                 time.sleep(0.01)
@@ -74,6 +76,18 @@ class Broker:
             while response.read(MIB):
                 pass
             return response.status
+
+    def send(self, request: str) -> socket.socket:
+        """Returns the connection without reading the response."""
+        connection = socket.create_connection(("127.0.0.1", self.port), TIMEOUT)
+        connection.sendall(request.encode())
+        return connection
+
+    def await_memory(self, max_mib: int) -> None:
+        deadline = time.monotonic() + 120
+        while self.now > max_mib:
+            assert time.monotonic() < deadline, f"the idle broker keeps {self.now} MiB"
+            time.sleep(0.1)
 
     def redis(self, commands: list[str], pause: float = 0) -> list[str]:
         """The first line of each reply."""
@@ -163,6 +177,43 @@ def forwarding() -> None:
             assert set(broker.redis(["GET w1"] * 250)) == {"$1000000"}
 
 
+def streams() -> None:
+    """Clients that read get all their rows while others do not read, and the memory is returned after all have left."""
+    rows = 3
+    with serve(250, f"--set=weir.memory.bytes={512 * MIB}") as broker:
+        broker.await_ready()
+        broker.cli(f"topic create t -p 1 {TABLE}")
+        broker.cli("produce t -K :", "".join(f'{n}:{{"v":"{VALUE[:900_000]}"}}\n' for n in range(rows)))
+        assert broker.http("GET", "/kv/t?count") == 200
+        before, queries = broker.now, ["all", "watch&current"]
+
+        def read(query: str) -> None:
+            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", broker.port, timeout=TIMEOUT)) as connection:
+                connection.request("GET", f"/kv/t?{query}")
+                large = (line.removeprefix(b"data: ") for line in connection.getresponse() if len(line) > 900_000)
+                assert [json.loads(line)["key"] for line in islice(large, rows)] == [str(n) for n in range(rows)]
+
+        with contextlib.ExitStack() as stalled:
+            for query in queries * 125:
+                stalled.enter_context(broker.send(f"GET /kv/t?{query} HTTP/1.1\r\nHost: localhost\r\n\r\n"))
+            at_once(*[partial(read, query) for query in queries])
+        broker.await_memory(before + 25)
+
+
+def subscribers() -> None:
+    """Redis subscribers that do not read cost no copy of a message."""
+    with serve(100) as broker, contextlib.ExitStack() as stack:
+        broker.await_ready()
+        subscribe = "*2\r\n$9\r\nSUBSCRIBE\r\n$1\r\nc\r\n"
+        replies = [stack.enter_context(stack.enter_context(broker.send(subscribe)).makefile("rb")) for _ in range(250)]
+        for reply in replies:
+            assert reply.read(30).endswith(b":1\r\n")
+        for payload in (VALUE, "small", VALUE[:30_000]):
+            assert broker.redis([f"PUBLISH c {payload}"]) == [":250"]
+            message = f"*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n${len(payload)}\r\n{payload}\r\n".encode()
+            assert replies[-1].read(len(message)) == message
+
+
 def everything() -> None:
     """Tiering, compaction, groups, views, indexes, history, Redis and SQL, while keys fill the memory of the tables."""
     settings = ["remote.log.storage.system.enable=true", "remote.log.manager.task.interval.ms=200", "log.cleaner.backoff.ms=200"]
@@ -216,7 +267,7 @@ def everything() -> None:
 
 
 if __name__ == "__main__":
-    scenarios = {scenario.__name__: scenario for scenario in (redis, multi_get, forwarding, everything)}
+    scenarios = {scenario.__name__: scenario for scenario in (redis, multi_get, forwarding, streams, subscribers, everything)}
     for name in sys.argv[2:] or scenarios:
         print(name, flush=True)
         scenarios[name]()

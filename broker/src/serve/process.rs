@@ -11,6 +11,7 @@ use super::ServeError;
 
 /// With fewer threads, one blocked append or a few busy connections delay too many others, which raises tail latency.
 const MIN_WORKERS: usize = 4;
+const RELEASE_MEMORY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts the connection threads. Set `survives_hung_disk` if the broker can still serve other directories or redirect
 /// clients while a disk hangs; a blocked thread is then replaced.
@@ -24,13 +25,29 @@ pub(super) fn start_workers(survives_hung_disk: bool) -> Result<Workers, ServeEr
     start(count.max(MIN_WORKERS)).map_err(ServeError::Threads)
 }
 
+/// The allocator returns a thread's unused memory only when that thread allocates a large block, which a worker whose clients have
+/// left would never do.
+pub(super) fn release_memory_periodically(workers: &Workers) {
+    workers.spawn_on_each(|| async {
+        loop {
+            tokio::time::sleep(RELEASE_MEMORY_INTERVAL).await;
+            std::hint::black_box(Vec::<u8>::with_capacity(16 << 10));
+        }
+    });
+}
+
 /// Fixes the total from which the memory budgets are derived, and warns if explicit settings exceed it.
 pub(super) fn init_memory_budgets(settings: &Settings) {
     let total = settings.total_memory().unwrap_or_else(memory::process_limit);
     memory::set_total(total);
     let budgets = Vec::from_iter(Budget::ALL.iter().map(|budget| (budget, settings.memory(*budget))));
     tracing::debug!(total, ?budgets, "memory budgets in bytes");
-    let sum = budgets.iter().map(|(_, bytes)| *bytes).fold(0, usize::saturating_add);
+    // The defaults for client state overlap with the tables' budget.
+    let reserved = |&(budget, bytes): &(&Budget, usize)| match budget.is_client_state() {
+        true => bytes.saturating_sub(budget.bytes()),
+        false => bytes,
+    };
+    let sum = budgets.iter().map(reserved).fold(0, usize::saturating_add);
     if sum > total && budgets.iter().any(|(budget, bytes)| *bytes > budget.bytes()) {
         tracing::warn!(
             sum,

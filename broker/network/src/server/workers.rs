@@ -150,6 +150,11 @@ impl Workers {
         worker.spawn(worker.relay.clone().wrap(connection));
     }
 
+    /// Runs one task on every worker.
+    pub fn spawn_on_each<F: Future<Output = ()> + Send + 'static>(&self, task: impl Fn() -> F) {
+        self.handles.iter().for_each(|worker| worker.spawn(task()));
+    }
+
     /// Picks the next worker. The order is shuffled each round, because clients open connections in a fixed pattern,
     /// which would put all busy ones on the same workers.
     pub fn next(&self) -> &Handle {
