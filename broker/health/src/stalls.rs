@@ -1,4 +1,4 @@
-//! Health findings about stalled work, as detected by each broker's watchdog.
+//! Health findings about stalled work and limits, as detected by each broker's watchdog.
 
 use std::collections::BTreeSet;
 

@@ -11,6 +11,7 @@
 mod histogram;
 mod instruments;
 mod kafka_names;
+mod limit_monitor;
 mod limits;
 mod network;
 mod old_clients;
@@ -26,10 +27,12 @@ use parking_lot::RwLock;
 use weir_wire::versions::APIS;
 
 pub use histogram::Histogram;
-pub use limits::{Limit, LimitCounters};
+pub use limit_monitor::{LimitMonitor, LimitReport};
+pub use limits::{Effect, Limit, LimitCounters, Usage};
 pub use network::NetworkMetrics;
 #[doc(hidden)]
 pub use old_clients::{OldClients, RequestsByClient};
+pub use process::anonymous_memory_bytes;
 pub use requests::RequestMetrics;
 pub use sharded::Sharded;
 pub use text::{Kind, TextWriter};

@@ -10,9 +10,30 @@ use super::instruments::Instruments;
 const FAMILY: &str = "weir_limit_reached_total";
 const LABEL: &str = "limit";
 
-/// Declares the limits with the properties that set them.
+/// What clients see at a limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Effect {
+    /// A shared resource is used up, so requests for more of it fail until some is freed.
+    Exhausts,
+    /// The request or connection that exceeds the limit fails. Other clients are unaffected.
+    Rejects,
+    /// Requests wait or take a slower path, as is normal in a burst.
+    Delays,
+    /// None: the limit only frees unused resources.
+    Reclaims,
+}
+
+/// How much of a limit is in use, in the unit of its setting.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Usage {
+    pub limit: Limit,
+    pub used: usize,
+    pub max: usize,
+}
+
+/// Declares the limits with the properties that set them, and their effects.
 macro_rules! limits {
-    ($($variant:ident $property:literal)*) => {
+    ($($variant:ident $property:literal $effect:ident)*) => {
         /// A limit, identified by its setting.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum Limit {
@@ -29,51 +50,66 @@ macro_rules! limits {
                     $(Limit::$variant => $property,)*
                 }
             }
+
+            /// What clients see at the limit.
+            pub fn effect(self) -> Effect {
+                match self {
+                    $(Limit::$variant => Effect::$effect,)*
+                }
+            }
         }
     };
 }
 
 limits! {
-    SocketRequestMaxBytes "socket.request.max.bytes"
-    MaxRequestBytes "weir.max.request.bytes"
-    QueuedMaxRequestBytes "queued.max.request.bytes"
-    MaxPipelinedRequests "weir.max.pipelined.requests"
-    MaxConnectionResponseBytes "weir.max.connection.response.bytes"
-    MaxResponseBytes "weir.max.response.bytes"
-    FrameTimeoutMs "weir.frame.timeout.ms"
-    ConnectionsMaxIdleMs "connections.max.idle.ms"
-    MaxConnections "max.connections"
-    MaxConnectionsPerIp "max.connections.per.ip"
-    MaxHandshakes "weir.max.handshakes"
-    HandshakeTimeoutMs "weir.handshake.timeout.ms"
-    SaslServerMaxReceiveSize "sasl.server.max.receive.size"
-    MaxConnectionCreationRate "max.connection.creation.rate"
-    MaxColdReads "weir.max.cold.reads"
-    MaxFetchSessions "max.incremental.fetch.session.cache.slots"
-    MaxFetchSessionPartitions "weir.max.fetch.session.partitions"
-    MaxPartitions "weir.max.partitions"
-    MaxConfigBytes "weir.max.config.bytes"
-    MaxClientMetricsSubscriptions "weir.max.client.metrics.subscriptions"
-    MaxAcls "weir.max.acls"
-    MaxProducerIds "weir.max.producer.ids.per.partition"
-    MaxProducerIdsOfNode "weir.max.producer.ids"
-    MaxDecompressedBatchBytes "weir.max.decompressed.batch.bytes"
-    MaxGroups "weir.max.groups"
-    MaxMemberMetadataBytes "weir.max.member.metadata.bytes"
-    MaxGroupMemoryBytes "weir.max.group.memory.bytes"
-    MaxOffsetsBytes "weir.max.offsets.bytes"
-    MaxTransactionMemoryBytes "weir.max.transaction.memory.bytes"
-    MaxShareStateBytes "weir.max.share.state.bytes"
-    MaxShareSessions "group.share.max.share.sessions"
-    Answer "fixed.answer"
-    RequestFields "fixed.request.fields"
-    HeavyBatches "fixed.heavy.batches"
-    ClientMetrics "fixed.client.metrics"
-    TelemetryMaxBytes "telemetry.max.bytes"
-    MaxUncommittedBytes "weir.max.uncommitted.bytes"
-    GroupMaxSize "group.max.size"
-    OffsetMetadataMaxBytes "offset.metadata.max.bytes"
-    TablesMemoryBytes "weir.tables.memory.bytes"
+    SocketRequestMaxBytes "socket.request.max.bytes" Rejects
+    MaxRequestBytes "weir.max.request.bytes" Rejects
+    QueuedMaxRequestBytes "queued.max.request.bytes" Delays
+    MaxPipelinedRequests "weir.max.pipelined.requests" Delays
+    MaxConnectionResponseBytes "weir.max.connection.response.bytes" Delays
+    MaxResponseBytes "weir.max.response.bytes" Delays
+    FrameTimeoutMs "weir.frame.timeout.ms" Rejects
+    ConnectionsMaxIdleMs "connections.max.idle.ms" Reclaims
+    MaxConnections "max.connections" Exhausts
+    MaxConnectionsPerIp "max.connections.per.ip" Rejects
+    MaxHandshakes "weir.max.handshakes" Rejects
+    HandshakeTimeoutMs "weir.handshake.timeout.ms" Rejects
+    SaslServerMaxReceiveSize "sasl.server.max.receive.size" Rejects
+    MaxConnectionCreationRate "max.connection.creation.rate" Delays
+    MaxColdReads "weir.max.cold.reads" Delays
+    MaxFetchSessions "max.incremental.fetch.session.cache.slots" Delays
+    MaxFetchSessionPartitions "weir.max.fetch.session.partitions" Delays
+    MaxPartitions "weir.max.partitions" Exhausts
+    MaxConfigBytes "weir.max.config.bytes" Exhausts
+    MaxClientMetricsSubscriptions "weir.max.client.metrics.subscriptions" Exhausts
+    MaxAcls "weir.max.acls" Exhausts
+    MaxProducerIds "weir.max.producer.ids.per.partition" Exhausts
+    MaxProducerIdsOfNode "weir.max.producer.ids" Exhausts
+    MaxDecompressedBatchBytes "weir.max.decompressed.batch.bytes" Rejects
+    MaxGroups "weir.max.groups" Exhausts
+    MaxMemberMetadataBytes "weir.max.member.metadata.bytes" Rejects
+    MaxGroupMemoryBytes "weir.max.group.memory.bytes" Exhausts
+    MaxOffsetsBytes "weir.max.offsets.bytes" Exhausts
+    MaxTransactionMemoryBytes "weir.max.transaction.memory.bytes" Exhausts
+    MaxShareStateBytes "weir.max.share.state.bytes" Exhausts
+    MaxShareSessions "group.share.max.share.sessions" Exhausts
+    Answer "fixed.answer" Rejects
+    RequestFields "fixed.request.fields" Rejects
+    HeavyBatches "fixed.heavy.batches" Delays
+    ClientMetrics "fixed.client.metrics" Rejects
+    TelemetryMaxBytes "telemetry.max.bytes" Rejects
+    MaxUncommittedBytes "weir.max.uncommitted.bytes" Delays
+    GroupMaxSize "group.max.size" Rejects
+    OffsetMetadataMaxBytes "offset.metadata.max.bytes" Rejects
+    TablesMemoryBytes "weir.tables.memory.bytes" Exhausts
+    MaxUsers "weir.max.users" Exhausts
+    MaxDelegationTokens "weir.max.delegation.tokens" Exhausts
+    MemoryBytes "weir.memory.bytes" Exhausts
+    SqlMemoryBytes "weir.sql.memory.bytes" Rejects
+    StreamMemory "fixed.stream.memory" Delays
+    RedisMemory "fixed.redis.memory" Rejects
+    ConsoleMemory "fixed.console.memory" Rejects
+    QueuedQueries "fixed.queued.queries" Rejects
 }
 
 /// A counter for each [`Limit`].
@@ -104,6 +140,11 @@ impl LimitCounters {
         self.counters[limit as usize].increment(1);
     }
 
+    /// Sets the count of a limit that is counted elsewhere.
+    pub fn set(&self, limit: Limit, count: u64) {
+        self.counters[limit as usize].absolute(count);
+    }
+
     /// Counts the limit whose setting is named in a controller's error message, if any.
     pub fn named_in(&self, message: Option<&str>) {
         let named = |limit: &Limit| message.is_some_and(|message| message.contains(limit.property()));
@@ -112,6 +153,7 @@ impl LimitCounters {
             Limit::MaxConfigBytes,
             Limit::MaxClientMetricsSubscriptions,
             Limit::MaxAcls,
+            Limit::MaxUsers,
         ];
         if let Some(limit) = controller_limits.into_iter().find(named) {
             self.reached(limit);

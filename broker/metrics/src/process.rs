@@ -55,6 +55,11 @@ pub(super) fn collect(out: &mut TextWriter) {
     }
 }
 
+/// The resident memory that the kernel cannot reclaim, if the system reports it.
+pub fn anonymous_memory_bytes() -> Option<u64> {
+    field_bytes(&fs::read_to_string("/proc/self/status").ok()?, "RssAnon:")
+}
+
 fn collect_memory(out: &mut TextWriter, status: &str) {
     let families = [
         ("RssAnon:", "weir_memory_anonymous_bytes", "Resident anonymous memory."),

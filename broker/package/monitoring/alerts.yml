@@ -72,6 +72,13 @@ groups:
         annotations:
           summary: "Tables use {{ $value | humanizePercentage }} of their memory limit on {{ $labels.instance }}"
           description: At the limit, tables reject new keys. Raise weir.tables.memory.bytes.
+      - alert: WeirLimitNear
+        expr: weir_limit_used{limit!="weir.tables.memory.bytes"} / weir_limit_max > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of the limit {{ $labels.limit }}"
+          description: At the limit, clients are rejected. `weir cluster health` names the remedy.
       - alert: WeirLimitReached
         expr: rate(weir_limit_reached_total{limit!="connections.max.idle.ms"}[5m]) > 0
         for: 15m

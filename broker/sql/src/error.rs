@@ -119,6 +119,7 @@ impl From<DataFusionError> for Error {
                 None => Fault::Unavailable,
             },
             DataFusionError::ResourcesExhausted(_) => {
+                storage::memory::Budget::Sql.record_exhaustion();
                 return Fault::Memory
                     .because("out of query memory (weir.sql.memory.bytes); select fewer rows, groups or columns");
             }

@@ -15,6 +15,7 @@ mod error;
 mod file_permissions;
 mod gateways;
 mod kafka_metrics;
+mod limits;
 mod listen;
 mod listener_security;
 mod log_dir_metrics;
@@ -117,6 +118,7 @@ pub fn run(args: &ServeArgs) -> Result<(), ServeError> {
     process::raise_descriptor_limit();
     process::disable_huge_pages();
     let workers = process::start_workers(config.cluster.is_some() || !config.further_dirs.is_empty())?;
+    process::release_memory_periodically(&workers);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(process::background_threads())
         .enable_all()
@@ -285,7 +287,9 @@ async fn serve(
     let links = links::start(&context, gateways.internal_client(), &metrics);
     let remote_state = remote_state::start(&context, gateways.internal_client());
     let views = BackgroundTask::start(|stop_rx| weir_view_runtime::Views::start(&context, &tables, &metrics, stop_rx));
-    watchdog::start(&context, &tables, &metrics);
+    let counted = Arc::downgrade(&server);
+    let connections = move || counted.upgrade().map_or(0, |server| server.connections());
+    watchdog::start(&context, &tables, connections, &metrics);
     if context.access.is_on() || !node.image().credentials().is_empty() {
         await_metadata_lease(&node).await;
     }

@@ -1,51 +1,54 @@
-//! Samples the broker's pending work and reports stalls to health checks and metrics.
+//! Samples the broker's pending work and its limits, and reports them to health checks and metrics.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use client::admin::StallReport;
 use node::Node;
-use node::watchdog::{Delays, Pending, Stall, Watchdog, Work};
+use node::watchdog::{Delays, Pending, Stall, Watchdog};
 use tables::Tables;
 use weir_kafka::api::Context;
-use weir_metrics::{Collector, Limit, Metrics, TextWriter};
+use weir_metrics::{Collector, LimitMonitor, Metrics, TextWriter};
+
+use super::limits::{self, Limits};
 
 /// Number of samples per `weir.health.stall.timeout.ms`.
 const SAMPLES_PER_STALL_TIMEOUT: u64 = 10;
 /// A smaller clock skew is a warning, because NTP may still correct it.
 const MAX_SKEW_MS: u64 = 60_000;
 
-const TABLE_MEMORY_STALL: Work = Work {
-    kind: "writes_rejected",
-    symptom: "tables reject requests for lack of memory",
-    advice: "raise weir.tables.memory.bytes and restart the broker, or delete rows, indexes or tables",
-};
-
 /// Runs until the process ends.
-pub(super) fn start(context: &Arc<Context>, tables: &Arc<Tables>, metrics: &Metrics) {
+pub(super) fn start(
+    context: &Arc<Context>,
+    tables: &Arc<Tables>,
+    connections: impl Fn() -> usize + Send + Sync + 'static,
+    metrics: &Metrics,
+) {
+    let limits = Arc::new(Limits {
+        context: context.clone(),
+        tables: tables.clone(),
+        connections: Box::new(connections),
+    });
+    metrics.register(limits.clone());
     metrics.register(Arc::new(StallMetrics(context.clone())));
-    tokio::spawn(run(context.clone(), tables.clone()));
+    tokio::spawn(run(context.clone(), tables.clone(), limits));
 }
 
-async fn run(context: Arc<Context>, tables: Arc<Tables>) {
+async fn run(context: Arc<Context>, tables: Arc<Tables>, limits: Arc<Limits>) {
     let timeout_ms = context.config.load().settings().count("weir.health.stall.timeout.ms") as u64;
     let (interval_ms, mut watchdog) = (timeout_ms / SAMPLES_PER_STALL_TIMEOUT, Watchdog::default());
-    // The count of requests rejected for lack of table memory, at each recent sample. The window is short enough that a
-    // single rejection does not count as a stall.
-    let mut rejections = [0; SAMPLES_PER_STALL_TIMEOUT as usize];
+    let mut monitor = LimitMonitor::default();
     loop {
         tokio::time::sleep(Duration::from_millis(interval_ms)).await;
         let sources = (context.clone(), tables.clone());
-        let Ok(mut sample) = tokio::task::spawn_blocking(move || pending_work(&sources.0, &sources.1)).await else {
+        let Ok(sample) = tokio::task::spawn_blocking(move || pending_work(&sources.0, &sources.1)).await else {
             continue;
         };
-        rejections.rotate_right(1);
-        rejections[0] = context.limits.get(Limit::TablesMemoryBytes);
-        sample.extend((rejections.first() != rejections.last()).then(|| TABLE_MEMORY_STALL.at(0).failing()));
         // Pass the nominal interval, not the elapsed time: work cannot advance while the process is suspended.
         let stalls = watchdog.observe(sample, interval_ms, timeout_ms);
         let mut reports = group_stall_reports(&stalls);
         reports.extend(clock_report(&context.node));
+        reports.extend(limits.observe(&mut monitor));
         context.stalls.store(Arc::new(reports));
     }
 }
@@ -99,7 +102,8 @@ struct StallMetrics(Arc<Context>);
 
 impl Collector for StallMetrics {
     fn collect(&self, out: &mut TextWriter) {
-        let count = self.0.stalls.load().iter().filter(|it| it.is_problem).count();
+        let is_stall = |it: &&StallReport| it.is_problem && !it.kind.starts_with(limits::KIND_PREFIX);
+        let count = self.0.stalls.load().iter().filter(is_stall).count();
         out.gauge(
             "weir_stalls",
             "Health problems about work on this node that is pending and does not advance.",

@@ -18,6 +18,7 @@ mod groups;
 mod harness;
 mod hints;
 mod imports;
+mod limits;
 mod metadata_snapshots;
 mod metrics;
 mod nodes;

@@ -21,6 +21,7 @@ ZERO = """
     weir_group_pending_appends weir_group_skipped_records_total weir_tables_closed_partitions weir_view_late_total
     weir_link_failing_partitions weir_link_lag_offsets weir_client_instances weir_client_metric_series
     weir_client_metrics_dropped_total weir_peer_relayed weir_*_oversized_bytes_total weir_old_client_requests_total weir_*_damages_total
+    weir_limit_evicted_producers_total
 """
 EXEMPT = {
     "measures the process or the machine": """
@@ -34,6 +35,7 @@ EXEMPT = {
         weir_cleaner_* weir_remote_cache_bytes weir_remote_failures_total weir_remote_requests_total
         weir_remote_transferred_bytes_total weir_group_failed_appends_total""",
     "estimates memory, which tests/memory measures": "weir_tables_memory_bytes",
+    "repeats settings, and counts that other metrics have": "weir_limit_max weir_limit_used",
     "needs TLS, a trace collector or client telemetry, and involves one broker only": """
         weir_tls_certificate_expiry_timestamp_seconds weir_traces_total weir_client_metric weir_client_metric_total""",
     "is off by default, and compared with Kafka's by another suite": "kafka_*",

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 use super::{Coordinators, LagSample, Service, transactions};
 use crate::group::GroupMetrics;
-use weir_metrics::{Collector, Kind, TextWriter};
+use weir_metrics::{Collector, Kind, TextWriter, Usage};
 
 /// Metric values at one point in time.
 #[derive(Debug, Default)]
@@ -17,6 +17,18 @@ pub(super) struct Snapshot {
 }
 
 impl Coordinators {
+    /// How much of each limit of the coordinators is in use.
+    pub fn limit_usages(&self) -> [Usage; 5] {
+        let groups = &self.settings.groups;
+        [
+            self.groups.usage(),
+            self.transactions.usage(),
+            self.shares.usage(),
+            groups.member_memory.usage(),
+            groups.offset_memory.usage(),
+        ]
+    }
+
     pub(super) fn take_snapshot(&self) {
         let mut sum = self.group_events.totals();
         for coordinator in self.groups.all() {

@@ -1,7 +1,7 @@
 //! The coordinators of one internal topic on this node.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
@@ -13,7 +13,7 @@ use super::{Coordinator, Orderer, Service, Shared};
 use crate::machine::Machine;
 use node::metadata::topic_name::offsets_partition;
 use node::{Node, Partition};
-use weir_metrics::Limit;
+use weir_metrics::{Limit, Usage};
 
 /// Receives the orders (asynchronous work) of all shards. A shard has at most one in flight per group or transaction.
 pub type Orders<M> = mpsc::UnboundedReceiver<(Orderer<M>, <M as Machine>::Order)>;
@@ -106,6 +106,14 @@ impl<M: Machine> Shards<M> {
     /// Takes the receiver of the shards' orders. Returns `None` after the first call.
     pub fn take_orders(&self) -> Option<Orders<M>> {
         self.orders.lock().take()
+    }
+
+    pub(super) fn usage(&self) -> Usage {
+        Usage {
+            limit: self.context.limit,
+            used: self.context.weight.load(Ordering::Relaxed),
+            max: self.context.max_weight,
+        }
     }
 
     pub(super) fn for_each(&self, mut visit: impl FnMut(&Coordinator<M>)) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::group_error::GroupError;
-use weir_metrics::{Limit, LimitCounters};
+use weir_metrics::{Limit, LimitCounters, Usage};
 
 /// Limits and usage of member memory. Clones share the usage counter.
 #[derive(Debug, Clone)]
@@ -79,6 +79,14 @@ impl MemberMemory {
             self.limits.reached(Limit::MaxGroupMemoryBytes);
         }
         fits
+    }
+
+    pub(crate) fn usage(&self) -> Usage {
+        Usage {
+            limit: Limit::MaxGroupMemoryBytes,
+            used: self.used.load(Ordering::Relaxed),
+            max: self.max,
+        }
     }
 
     /// Creates an empty charge against this budget.

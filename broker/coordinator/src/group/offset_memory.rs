@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::member_memory::MemoryCharge;
-use weir_metrics::{Limit, LimitCounters};
+use weir_metrics::{Limit, LimitCounters, Usage};
 
 /// Limit and usage of offset memory. Clones share the usage counter.
 #[derive(Debug, Clone)]
@@ -47,6 +47,14 @@ impl OffsetMemory {
             self.limits.reached(Limit::MaxOffsetsBytes);
         }
         fits
+    }
+
+    pub(crate) fn usage(&self) -> Usage {
+        Usage {
+            limit: Limit::MaxOffsetsBytes,
+            used: self.used.load(Ordering::Relaxed),
+            max: self.max,
+        }
     }
 
     /// Creates an empty charge against this budget.

@@ -24,6 +24,7 @@ use security::sasl::same_secret;
 use security::{Principal, Proof};
 use uuid::Uuid;
 use weir_config::users::TokenConfig;
+use weir_metrics::Limit;
 use weir_network::connection::{Outcome, Request};
 
 use super::metadata_change::{Change, DEFAULT_TIMEOUT, propose};
@@ -60,6 +61,9 @@ pub(super) fn create(context: &Arc<Context>, request: Request) -> Outcome {
         let now_ms = context.node.clock().wall_ms();
         let change = propose(&context, &request, |it| create_token(it.image, &config, &spec, now_ms));
         let token = await_change(&context, change).await;
+        if matches!(token, Err(ResponseError::PolicyViolation)) {
+            context.limits.reached(Limit::MaxDelegationTokens);
+        }
         create_response(&request, &spec, token.map(|token| (token, config.hmac(&spec.id))))
     })
 }

@@ -73,6 +73,9 @@ pub(super) fn alter(context: &Arc<Context>, request: Request) -> Outcome {
     let context = context.clone();
     Outcome::later(async move {
         let (mut response, result) = change.await_applied(&context.node, DEFAULT_TIMEOUT).await;
+        for user in &response.results {
+            context.limits.named_in(user.error_message.as_deref());
+        }
         let failed = fail_remaining(&mut response.results, result);
         reply(&request, &response, failed)
     })

@@ -20,8 +20,6 @@ const MAX_SWAPPINESS: u64 = 10;
 const SLOW_CLOCKS: [&str; 3] = ["hpet", "acpi_pm", "jiffies"];
 /// How far in the future a file's modification time may be, since a filesystem can have its own clock.
 const MAX_MTIME_SKEW_MS: i64 = 60_000;
-/// The limit whose counter is not reported, because idle clients reach it in normal operation.
-const IDLE_TIMEOUT_SETTING: &str = "connections.max.idle.ms";
 
 /// `broker` is the data directory's broker, if it responded.
 pub(super) fn check(host: &Host, broker: Option<&Broker>, now_ms: i64, out: &mut Findings) {
@@ -132,15 +130,7 @@ fn check_clock(clock: &Clock, now_ms: i64, out: &mut Findings) {
 fn check_counters(metrics: &str, out: &mut Findings) {
     let samples = metrics.lines().filter_map(|line| line.rsplit_once(' '));
     for (series, count) in samples.filter(|(_, count)| count.parse().is_ok_and(|count: f64| count > 0.0)) {
-        let limit = series.strip_prefix("weir_limit_reached_total{limit=\"");
-        if let Some(limit) = limit
-            .and_then(|it| it.strip_suffix("\"}"))
-            .filter(|it| *it != IDLE_TIMEOUT_SETTING)
-        {
-            let detail = format!("the limit {limit} was reached {count} times since startup");
-            let step = "see docs/operating/configuration.md for the effect on clients";
-            out.add(Advice, "limit_reached", detail, step);
-        } else if series == "weir_sync_failures_total" {
+        if series == "weir_sync_failures_total" {
             let step = "check the disk and the kernel log (dmesg), then restart the broker";
             let detail = format!("{count} syncs have failed since startup");
             out.add(Problem, "syncs_failed", detail, step);

@@ -50,9 +50,7 @@ fn healthy_facts() -> Facts {
             swap_bytes: 0,
             swappiness: Some(60),
         }),
-        metrics: Some(
-            "weir_sync_failures_total 0\nweir_limit_reached_total{limit=\"connections.max.idle.ms\"} 4".to_owned(),
-        ),
+        metrics: Some("weir_sync_failures_total 0".to_owned()),
         ..Host::default()
     };
     host.limits.open_files = Some(1 << 20);
@@ -163,16 +161,9 @@ fn reports_limit_memory_and_clock_problems() {
     });
     expect_on_host(Advice, "clock_slow", |it| it.clock.source = Some("hpet".to_owned()));
     expect_finding(Warning, "clocks_differ", |it| it.brokers[2].clock_skew_secs = Some(-3));
-    for (severity, kind, sample) in [
-        (Problem, "syncs_failed", "weir_sync_failures_total 1"),
-        (
-            Advice,
-            "limit_reached",
-            "weir_limit_reached_total{limit=\"max.connections\"} 2",
-        ),
-    ] {
-        expect_on_host(severity, kind, |it| it.metrics = Some(sample.to_owned()));
-    }
+    expect_on_host(Problem, "syncs_failed", |it| {
+        it.metrics = Some("weir_sync_failures_total 1".to_owned())
+    });
 }
 
 #[test]
