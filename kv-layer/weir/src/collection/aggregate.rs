@@ -82,6 +82,7 @@ impl<T: Row> Query<T> {
         let explain = self.explain_unordered(summary.to_string());
         let run = async move {
             let find = self.find?;
+            version::check_comparable::<T>(self.source.table(), &find).await?;
             summary.skip_invalid = find.skip_invalid;
             let versions = version::add_version_min_max::<T>(&mut summary);
             let text = match &self.source {

@@ -9,7 +9,7 @@ use super::aggregate::count_after_cursor;
 use super::prepared_query::QueryFuture;
 use super::row_decoding::TypedShape;
 use super::stream::Stream;
-use super::{OrderBy, Row, key_fields};
+use super::{OrderBy, Row, key_fields, version};
 use crate::KvIn;
 use crate::backend::Table;
 
@@ -130,6 +130,7 @@ impl<T: Row> Query<T> {
     /// Like [`Query::fetch_rows`], but decodes with the given shape.
     pub(super) async fn fetch<S: Shape>(self, shape: S, is_page: bool) -> Result<Page<S::Row>> {
         let find = self.find?;
+        version::check_comparable::<T>(self.source.table(), &find).await?;
         match &self.source {
             Source::Table(table) if is_page => table.page(&find, shape).await,
             Source::Table(table) => Ok(Page::new(table.find(&find, shape).await?, None)),
@@ -151,6 +152,7 @@ impl<T: Row> Query<T> {
     /// decodable.
     pub async fn count(self) -> Result<u64> {
         let find = self.find?;
+        version::check_comparable::<T>(self.source.table(), &find).await?;
         let shape = |order| TypedShape::<T>::new(&find.condition, order);
         match &self.source {
             Source::Table(table) if find.after.is_some() => count_after_cursor::<T>(table, &find).await,

@@ -5,12 +5,16 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use model::{Column, Condition, Error, FieldPath, Index, Measure, RawFields, Result, Summary, Test, Value};
+use model::{Column, Condition, Error, FieldPath, Find, Index, Measure, RawFields, Result, Summary, Test, Value};
 use serde_json::value::RawValue;
 
-use super::{Query, Row, stored};
+use super::row_decoding::untyped_shape;
+use super::{Query, Row, key_fields, stored};
+use crate::backend::Table;
 
 const VERSION_FIELD: &str = "_version";
+/// A query converts this many older rows to see whether that changes the fields that it compares.
+const SAMPLED_ROWS: usize = 100;
 
 /// A row converted from an older version.
 pub struct Converted<T> {
@@ -118,6 +122,52 @@ pub(crate) async fn include_older_rows_if_any<T: Row>(condition: &Condition, row
         }
     }
     Ok(condition.clone())
+}
+
+/// Rejects a query whose condition or order uses a field that conversion changes, because the table compares stored rows.
+pub(super) async fn check_comparable<T: Row>(table: &Table, find: &Find) -> Result<()> {
+    let Some(Column { field: version, .. }) = version_column::<T>() else {
+        return Ok(());
+    };
+    let (mut fields, key) = (find.condition.fields(), key_fields::<T>());
+    fields.extend(find.order.iter().map(|order| &order.field));
+    fields.retain(|field| !key.paths().contains(field));
+    // A condition on the version comes from `include_older_rows`, whose callers convert the rows.
+    if fields.is_empty() || fields.contains(&&version) {
+        return Ok(());
+    }
+    for test in [Test::IsNull, Test::Lt(u64::from(T::STORED_VERSION).into())] {
+        let mut older = Find::keyed(Condition::test(version.clone(), test), key_fields::<T>());
+        (older.limit, older.scan, older.skip_invalid) = (Some(SAMPLED_ROWS), true, true);
+        for row in table.find(&older, untyped_shape::<T>()).await? {
+            // A row that cannot be converted fails the queries that return it.
+            let Ok(converted) = stored::decode::<T>(&row.key, &row.value).and_then(|it| stored::to_json(&it)) else {
+                continue;
+            };
+            if let Some(field) = changed_field(&fields, &row.value, &converted)? {
+                return Err(Error::invalid(format!(
+                    "{} has rows of an older version, whose conversion changes {field}: await `upgrade()` before you query by it",
+                    T::TOPIC
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn changed_field<'f>(fields: &[&'f FieldPath], before: &[u8], after: &[u8]) -> Result<Option<&'f FieldPath>> {
+    let rows = [RawFields::of(before)?, RawFields::of(after)?];
+    Ok(fields.iter().copied().find(|field| {
+        let path = match field.has_lists() {
+            true => FieldPath::named(&field.names()[0]),
+            false => (*field).clone(),
+        };
+        let [before, after] = rows
+            .each_ref()
+            .map(|row| serde_json::from_str::<serde_json::Value>(row.at(&path)?.get()).ok());
+        let number = |value: &Option<serde_json::Value>| value.as_ref()?.as_f64();
+        before != after && (number(&before).is_none() || number(&before) != number(&after))
+    }))
 }
 
 /// Whether a stored row has exactly `T`'s version.

@@ -130,6 +130,10 @@ pub(crate) async fn older_rows_are_converted_when_read_and_upgraded_once(db: Wei
         .await
         .unwrap_err();
     assert!(sum.to_string().contains("upgrade()") && selected.to_string().contains("upgrade()"));
+    let counted = items.find(|i| i.price.gte(100)).count().await.unwrap_err();
+    let sorted = items.all().order_by(|i| i.price.desc()).await.unwrap_err();
+    assert!(counted.to_string().contains("upgrade()") && sorted.to_string().contains("upgrade()"));
+    assert_eq!(items.find(|i| i.id.gte(2)).count().await, Ok(3));
     assert_eq!(items.delete_where(|i| i.price.lt(50) | i.price.is_none()).await, Ok(0));
     let tx = db.begin();
     assert_eq!(tx.collection::<Item>().delete_where(|i| i.price.lt(150)).await, Ok(1));
