@@ -12,14 +12,16 @@ use super::source::unavailable;
 /// Decodes the values of one scan.
 pub(super) struct SchemaDecoder {
     registry: Arc<Registry>,
+    topic: String,
     /// Whether the local registry has all schemas registered before the scan began.
     is_caught_up: bool,
 }
 
 impl SchemaDecoder {
-    pub(super) fn new(registry: Arc<Registry>) -> Self {
+    pub(super) fn new(registry: Arc<Registry>, topic: String) -> Self {
         SchemaDecoder {
             registry,
+            topic,
             is_caught_up: false,
         }
     }
@@ -35,7 +37,7 @@ impl SchemaDecoder {
                 self.registry.catch_up().await.map_err(unavailable)?;
                 self.is_caught_up = true;
             }
-            if let Some(Ok(json)) = self.registry.json_of(value).await {
+            if let Some(Ok(json)) = self.registry.resolved_json_of(&self.topic, value).await {
                 *value = json.into();
             }
         }

@@ -133,7 +133,7 @@ impl CallerCatalog {
             offsets.into_iter().map(position).collect(),
             options,
         );
-        let values = SchemaDecoder::new(self.catalog.registry.clone());
+        let values = SchemaDecoder::new(self.catalog.registry.clone(), topic.to_owned());
         Ok(stream::try_unfold((consumer, values), next_records).boxed())
     }
 }
