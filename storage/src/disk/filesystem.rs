@@ -1,8 +1,10 @@
-//! `syncfs` for the filesystems of a [`super::RealDisk`], and detection of whether it is reliable.
+//! The filesystems of a [`super::RealDisk`]: `syncfs`, whether it is reliable, and what sysfs reports.
 
 use std::fs;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
 
 use parking_lot::{Condvar, Mutex};
 use rustix::fs::{FsWord, Mode, OFlags};
@@ -12,9 +14,20 @@ use rustix::io::{Errno, retry_on_intr};
 const EXT_MAGIC: FsWord = 0xEF53;
 /// The `statfs` type of tmpfs.
 const TMPFS_MAGIC: FsWord = 0x0102_1994;
+const XFS_MAGIC: FsWord = 0x5846_5342;
+const BTRFS_MAGIC: FsWord = 0x9123_683E;
+const F2FS_MAGIC: FsWord = 0xF2F5_2010;
+const OVERLAY_MAGIC: FsWord = 0x794C_7630;
+/// The filesystems that have a directory in `/sys/fs/<name>` while they are mounted.
+const SYSFS_NAMES: [(FsWord, &str); 4] = [
+    (EXT_MAGIC, "ext4"),
+    (XFS_MAGIC, "xfs"),
+    (BTRFS_MAGIC, "btrfs"),
+    (F2FS_MAGIC, "f2fs"),
+];
 /// Filesystems on which `syncfs` equals an `fsync` of every file and directory: ext4, xfs, btrfs, f2fs, tmpfs. On
 /// others it may not reach the server (FUSE, 9p, CIFS) or may hide errors (overlayfs; zfs if a pool lost its devices).
-const RELIABLE_SYNCFS_TYPES: [FsWord; 5] = [EXT_MAGIC, 0x5846_5342, 0x9123_683E, 0xF2F5_2010, TMPFS_MAGIC];
+const RELIABLE_SYNCFS_TYPES: [FsWord; 5] = [EXT_MAGIC, XFS_MAGIC, BTRFS_MAGIC, F2FS_MAGIC, TMPFS_MAGIC];
 /// The first Linux version whose `syncfs` reports both writeback and cache flush errors.
 const MIN_SYNCFS_KERNEL: (u32, u32) = (5, 17);
 /// The first Linux version whose `fsync` always flushes the device cache on ext4 without a journal.
@@ -108,13 +121,42 @@ pub(super) fn is_tmpfs(descriptor: BorrowedFd<'_>) -> io::Result<bool> {
 /// Whether sysfs reports a journal for this ext4 device. Without one, `syncfs` writes directories last and leaves them
 /// in the device cache.
 fn has_journal(device: u64) -> bool {
-    let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
-    let journal_task = || {
-        let link = fs::read_link(format!("/sys/dev/block/{major}:{minor}")).ok()?;
-        let name = link.file_name()?.to_str()?;
-        fs::read_to_string(format!("/sys/fs/ext4/{name}/journal_task")).ok()
-    };
+    let journal_task = || fs::read_to_string(format!("/sys/fs/ext4/{}/journal_task", device_name(device)?)).ok();
     journal_task().is_some_and(|task| task.trim().parse::<u32>().is_ok())
+}
+
+/// Identifies the superblock under `dir`, which owns the page cache, within one boot and in all mount namespaces. Returns `None`
+/// if sysfs does not list the filesystem.
+///
+/// The kernel creates a superblock's directory in sysfs at its first mount, with a new inode number, and removes it after the last
+/// unmount. The device number of btrfs or an overlay names no block device, so their id covers every superblock that may hold the data.
+pub(super) fn superblock_id(dir: &Path) -> io::Result<Option<u32>> {
+    let kind = rustix::fs::statfs(dir)?.f_type;
+    if kind == TMPFS_MAGIC {
+        // Its files cannot outlive its page cache.
+        return Ok(Some(0));
+    }
+    let device = device_name(fs::metadata(dir)?.dev());
+    let mut inodes = Vec::new();
+    for (magic, name) in SYSFS_NAMES {
+        let is_candidate = |entry: &fs::DirEntry| match kind {
+            OVERLAY_MAGIC => true,
+            BTRFS_MAGIC => magic == kind,
+            _ => magic == kind && device.as_deref().is_some_and(|device| entry.file_name() == device),
+        };
+        let entries = fs::read_dir(Path::new("/sys/fs").join(name)).into_iter().flatten();
+        let candidates = entries.flatten().filter(is_candidate);
+        inodes.extend(candidates.filter_map(|entry| Some(entry.metadata().ok()?.ino().to_be_bytes())));
+    }
+    inodes.sort_unstable();
+    Ok((!inodes.is_empty()).then(|| crc32c::crc32c(inodes.as_flattened())))
+}
+
+/// The kernel's name of a block device, such as `nvme0n1p1`.
+fn device_name(device: u64) -> Option<String> {
+    let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+    let link = fs::read_link(format!("/sys/dev/block/{major}:{minor}")).ok()?;
+    Some(link.file_name()?.to_str()?.to_owned())
 }
 
 /// Parses the major and minor version from a `uname` release such as "6.1.0-18-amd64".

@@ -12,6 +12,7 @@ use std::sync::LazyLock;
 use rustix::fs::{Advice, AtFlags, CWD, OFlags, StatxAttributes, StatxFlags};
 use rustix::io::{Errno, ReadWriteFlags, retry_on_intr};
 
+use super::filesystem::superblock_id;
 pub(super) use super::residency::is_cached;
 pub(super) use super::writeback::start_writeback;
 
@@ -27,10 +28,16 @@ const UNIQUE_MOUNT_ID: StatxFlags = StatxFlags::from_bits_retain(0x4000);
 /// An extended attribute that is never set.
 const PROBE_XATTR: &std::ffi::CStr = c"user.weir.none";
 
-/// The boot id, plus the unique mount id if the kernel has one. Legacy mount ids are reused, so they are ignored.
+/// The boot id, plus an id that changes if the filesystem of `dir` is unmounted and mounted again.
+///
+/// A mount id does, but it also differs in each mount namespace, so it is only the fallback for filesystems that sysfs does not
+/// list. Legacy mount ids are reused, and are ignored.
 pub(super) fn boot_id(path: &Path, dir: &Path) -> io::Result<String> {
     let boot = std::fs::read_to_string(path)?;
     let boot = boot.trim();
+    if let Some(id) = superblock_id(dir)? {
+        return Ok(format!("{boot} fs {id:08x}"));
+    }
     Ok(match rustix::fs::statx(CWD, dir, AtFlags::empty(), UNIQUE_MOUNT_ID) {
         Ok(stat) if stat.stx_mask & UNIQUE_MOUNT_ID.bits() != 0 => format!("{boot} {}", stat.stx_mnt_id),
         _ => boot.to_owned(),

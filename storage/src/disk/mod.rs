@@ -83,7 +83,7 @@ pub trait Disk: Send + Sync + fmt::Debug + 'static {
     /// [`io::ErrorKind::Unsupported`] if the sync would not cover all files.
     fn sync_filesystem(&self, dir: &Path) -> io::Result<()>;
     /// An id that changes whenever the page cache of `dir`'s filesystem may have been lost: after a reboot
-    /// (`/proc/sys/kernel/random/boot_id`) and, since Linux 6.8, after a remount.
+    /// (`/proc/sys/kernel/random/boot_id`) and after a remount, but not in a new mount namespace.
     fn boot_id(&self, dir: &Path) -> io::Result<String>;
     /// Bytes that an unprivileged writer can still put on the filesystem that holds `dir`.
     fn free_bytes(&self, dir: &Path) -> io::Result<u64>;

@@ -288,7 +288,7 @@ fn direct_read_handles_unaligned_range() {
 
 #[test]
 #[cfg_attr(any(weir_portable, not(target_os = "linux")), ignore = "needs Linux")]
-fn boot_id_combines_boot_file_and_mount_id() {
+fn boot_id_combines_boot_file_and_filesystem() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("boot"), "abc\n").unwrap();
     let disk = RealDisk::with_boot_id_path(1, dir.path().join("boot"));
