@@ -96,6 +96,8 @@ fn consumer_reads_intact_data_and_reports_corruption() {
         read.err
     );
     assert_eq!(weir.ok(&["consume", "t:0", "--count", "1"], ""), "one\n");
+    // The broker found it, so a consumer that checks no CRC does not get the batch either.
+    assert!(read.err.contains("weir log repair"), "{}", read.err);
 }
 
 /// Every tool reports a corrupt partition immediately and suggests the next step.

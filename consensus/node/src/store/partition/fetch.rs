@@ -1,6 +1,5 @@
-//! Fetches for consumers, which send batches from file to socket without parsing them. In a replicated partition, where
-//! another replica has a good copy, all but recently written batches are verified first. Offsets and epochs, which the
-//! CRC does not cover, are always verified.
+//! Fetches for consumers, which send batches from file to socket without parsing them. All but recently written batches are
+//! verified first. Offsets and epochs, which the CRC does not cover, are always verified.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -31,7 +30,9 @@ impl Partition {
     /// See [`LogReader::fetch`](storage::log::LogReader::fetch).
     pub fn fetch(&self, from: i64, limit: LogPosition, max_bytes: u64) -> Result<Option<Fetched>, LogError> {
         match self.needs_verification(from) {
-            true => self.reader.fetch_verified(from, limit, max_bytes),
+            true => self.or_first_batch(max_bytes, |max_bytes| {
+                self.reader.fetch_verified(from, limit, max_bytes)
+            }),
             false => self.reader.fetch_checked(from, limit, max_bytes),
         }
     }
@@ -45,9 +46,22 @@ impl Partition {
     ) -> Result<Option<Fetched>, LogError> {
         match isolation {
             Isolation::Uncommitted => self.fetch(from, limit, max_bytes),
-            Isolation::Committed => self
-                .reader
-                .fetch_stable(from, limit, max_bytes, self.needs_verification(from)),
+            Isolation::Committed if self.needs_verification(from) => self.or_first_batch(max_bytes, |max_bytes| {
+                self.reader.fetch_stable(from, limit, max_bytes, true)
+            }),
+            Isolation::Committed => self.reader.fetch_stable(from, limit, max_bytes, false),
+        }
+    }
+
+    /// Runs a verified `fetch`. If it finds corruption and no other replica can take over, the first batch may still be intact.
+    fn or_first_batch(
+        &self,
+        max_bytes: u64,
+        fetch: impl Fn(u64) -> Result<Option<Fetched>, LogError>,
+    ) -> Result<Option<Fetched>, LogError> {
+        match fetch(max_bytes) {
+            Err(LogError::Damaged(_)) if !self.has_company() => fetch(0),
+            fetched => fetched,
         }
     }
 
@@ -63,7 +77,7 @@ impl Partition {
     }
 
     fn needs_verification(&self, offset: i64) -> bool {
-        self.has_company() && offset < self.replication.recent_writes.from.load(Ordering::Relaxed)
+        offset < self.replication.recent_writes.from.load(Ordering::Relaxed)
     }
 
     /// Batches committed before the previous call no longer count as recent.
