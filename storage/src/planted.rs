@@ -383,6 +383,8 @@ pub enum Defect {
     RemoteRecoveryKeepsPointer,
     /// A log that is recovered from the bucket lacks the markers of transactions that were open at its end.
     RemoteRecoveryLeavesTransactions,
+    /// An unclean recovery keeps a transaction open whose marker may have been lost.
+    RecoveryLeavesTransactionsOpen,
     /// Rebuilding producer state without a snapshot skips a segment that is unreadable or corrupt.
     ProducerReplaySkipsSegment,
     /// A write-ahead ring of another size takes over while batches are durable only in the old one.

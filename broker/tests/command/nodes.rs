@@ -1,6 +1,7 @@
 //! Drains one node of a `weir demo` cluster, and replaces another after it loses its disk.
 
 pub(crate) mod quorum;
+mod recovery;
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;

@@ -6,9 +6,9 @@ use std::time::Duration;
 use clap::Args;
 use serde::Serialize;
 
-use super::unknown_node_error;
+use super::{status, unknown_node_error};
 use crate::cluster_args::{ClientArgs, setting_in, tables_among};
-use crate::error::{ToolError, failed};
+use crate::error::{ToolError, bail, failed};
 use crate::output::{Cell, Page, Report, Table, id_list, plural, short_list};
 use client::ClientError;
 use client::admin::{ConfigChange, IfDeleted, Resource, TieBreakerChange, TieBreakerState, Topic, TopicPartition};
@@ -22,6 +22,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How many times to check that the node is drained before failing. A broker's metadata can lag behind the
 /// controller's.
 const MAX_DRAIN_CHECKS: usize = 10;
+/// With fewer racks, one of them holds a majority.
+const MIN_RACKS: usize = 3;
 
 #[derive(Debug, Args)]
 pub(super) struct DrainArgs {
@@ -31,6 +33,9 @@ pub(super) struct DrainArgs {
     /// Only show the planned reassignments
     #[arg(long)]
     dry_run: bool,
+    /// Drain the last node of a rack, even if the other racks are too few to survive the loss of one
+    #[arg(long)]
+    allow_fewer_racks: bool,
     /// Allow new replicas on a drained node again; existing replicas do not move back
     #[arg(long, conflicts_with = "dry_run")]
     undo: bool,
@@ -50,6 +55,9 @@ struct DrainReport {
     /// Partitions that are left without a tie-breaker, because no other node can take it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     without_tie_breaker: Vec<String>,
+    /// Whether the node voted on the metadata before the drain.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    was_voter: bool,
     #[serde(skip)]
     is_planned: bool,
 }
@@ -78,6 +86,12 @@ impl Report for DrainReport {
             let count = plural(self.tie_breakers.len() as u64, "tie-breaker");
             let verb = if self.is_planned { "would leave" } else { "left" };
             page.line(Cell::plain(format!("{count} {verb} node {id}")));
+        }
+        if self.was_voter {
+            let verb = if self.is_planned { "would move" } else { "moves" };
+            page.line(Cell::plain(format!(
+                "the metadata vote of node {id} {verb} to another node, if one can take it: see `weir cluster status`"
+            )));
         }
         if !self.without_tie_breaker.is_empty() {
             page.line(Cell::bad(format!(
@@ -205,6 +219,17 @@ pub(super) async fn uncordoned_nodes(cluster: &Cluster, nodes: Vec<Node>) -> Res
     Ok(eligible)
 }
 
+/// The rack of `node`, if a drain would empty it, and concentrate its replicas and its vote in too few other racks. `eligible` are
+/// the nodes that are not drained.
+fn emptied_rack(node: i32, eligible: &[Node]) -> Option<&str> {
+    let rack = eligible.iter().find(|it| it.id == node)?.rack.as_deref()?;
+    let others = eligible.iter().filter(|it| it.id != node);
+    let racks: BTreeSet<_> = others.clone().map(|it| it.rack.as_deref()).collect();
+    // With one node per rack, no rack can get a second replica or vote.
+    let has_shared_rack = others.count() > racks.len();
+    (!racks.contains(&Some(rack)) && racks.len() < MIN_RACKS && has_shared_rack).then_some(rack)
+}
+
 /// The partitions that have a replica or a tie-breaker on a node, except those that are known to `stay`.
 fn partitions_left_on(
     node: i32,
@@ -259,6 +284,19 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
         set_cordoned(&cluster, args.node, false).await?;
         return args.client.show(&UndoReport { node: args.node });
     }
+    if !args.allow_fewer_racks
+        && nodes.iter().any(|it| it.rack.is_some())
+        && let Some(rack) = emptied_rack(args.node, &uncordoned_nodes(&cluster, nodes.clone()).await?)
+    {
+        bail!(
+            "node {} is the last in rack {rack}: its replicas and its metadata vote would move to the other racks, and the loss of \
+             one of those would then stop the cluster\n  add a node in another rack first, or pass --allow-fewer-racks",
+            args.node
+        );
+    }
+    // The status needs HTTP, which a drain does not.
+    let status = status::fetch(&args.client.cluster).await;
+    let was_voter = status.is_ok_and(|it| it.quorum.voters.contains(&args.node));
     // An offline node cannot be cordoned, but gets no new replicas anyway.
     if !args.dry_run && nodes.len() > 1 && nodes.iter().any(|node| node.id == args.node) {
         set_cordoned(&cluster, args.node, true).await?;
@@ -344,6 +382,7 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
         node: args.node,
         moved,
         stay,
+        was_voter,
         is_planned: args.dry_run,
     })
 }
@@ -425,6 +464,19 @@ mod tests {
             ["t-0", "t-1", "t-2"]
         );
         assert!(partitions_left_on(4, &topics, &states, &[]).is_empty());
+    }
+
+    #[test]
+    fn last_node_of_a_rack_is_needed_unless_three_racks_remain() {
+        let is_needed = |racks: &[&str]| {
+            let nodes = racks.iter().zip(1..).map(|(rack, id)| node(id, Some(rack)));
+            emptied_rack(1, &Vec::from_iter(nodes)).is_some()
+        };
+        assert!(is_needed(&["a", "b", "b", "c"]));
+        assert!(is_needed(&["a", "b", "b"]));
+        assert!(!is_needed(&["a", "a", "b", "c"]));
+        assert!(!is_needed(&["a", "b", "b", "c", "d"]));
+        assert!(!is_needed(&["a", "b", "c"]));
     }
 
     #[test]

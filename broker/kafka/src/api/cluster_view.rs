@@ -100,7 +100,9 @@ impl PartitionLeaders for LocalLeaders<'_> {
                     leaders.push(LeaderAndEpoch::recorded(partition));
                     continue;
                 }
-                let known = known.filter(|_| self.has_quorum(partition));
+                // A running leader reports the loss of its majority itself. After an unclean recovery or a demotion, fewer
+                // replicas vote than are assigned.
+                let known = known.filter(|it| self.node.is_known_to_run(it.node_id) || self.has_quorum(partition));
                 let last_epoch = last_epoch();
                 let is_new = || index as usize >= self.cluster.map_or(0, |it| it.partitions_at_start(topic.id));
                 if known.is_none() && last_epoch.is_none() && self.has_quorum(partition) && is_new() {

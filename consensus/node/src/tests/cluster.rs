@@ -7,18 +7,22 @@ use bytes::{Buf, BytesMut};
 use consensus::{FOUNDER, Fate, RemoteState};
 use parking_lot::Mutex;
 use remote::simulated::{SimulatedRuntime, SimulatedStore};
+use storage::compression::Codec;
 use storage::journal::GroupId;
+use storage::leader_epochs::FIRST_RECOVERY_EPOCH;
+use storage::planted::Defect;
+use storage::record_batch::{Admitted, BatchBuilder, BatchHeader, Marker, ProducedBatch};
 use uuid::Uuid;
 
 use super::tiered::RuntimeClock;
-use crate::fixture::{TestNode, batch, cluster_disk};
+use crate::fixture::{TestNode, assert_detects, batch, cluster_disk};
 use crate::metadata::decide::{move_replicas, renew};
 use crate::metadata::features::WEIR;
 use crate::metadata::image::{self, Broker, ResourceType};
 use crate::metadata::record::{Directory, Record, RemoveTopicRecord, Renewal, TopicRecord};
 use crate::tiering::{RemoteSettings, RemoteStorage};
 use crate::transport::{Frame, Outbox, remote_states};
-use crate::{Commit, Node, Partition, PartitionSettings, TopicObserver};
+use crate::{Commit, Isolation, Node, Partition, PartitionSettings, TopicObserver};
 
 const GROUP: GroupId = GroupId::new(Uuid::from_u128(7), 0);
 const NODES: [i32; 3] = [1, 2, 3];
@@ -322,4 +326,47 @@ fn replica_that_moves_away_is_not_reported_as_faulty() {
     cluster.commit(move_replicas(&cluster.nodes[&1].image(), GROUP, &[1, 2], None));
     cluster.run_until(|| problems.1.lock().is_some());
     assert_eq!(*problems.1.lock(), Some(Vec::new()));
+}
+
+/// Recovers the partition from node 2 while producer 7 has a transaction open at offset 0, and then writes a commit marker of
+/// that producer. Returns the first offsets of the aborted transactions.
+fn aborted_after_unclean_recovery(replicas: &[i32]) -> Vec<i64> {
+    let cluster = Cluster::with_replicas(replicas);
+    let mut builder = BatchBuilder::new(Codec::None).producer(7, 0, 0).transactional();
+    let bytes = builder.push(0, None, Some(b"v"), &[]).build();
+    let mut open = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
+    open.admitted = Admitted::Unchecked;
+    cluster.nodes[&1].append(&cluster.partition(1), &open).unwrap();
+    cluster.run_until(|| cluster.partition(2).reader().high_watermark().offset == 1);
+
+    let (before, term) = (cluster.partition(2).member(), FIRST_RECOVERY_EPOCH as u64);
+    let renewal = Renewal::Group { node: 2, term };
+    cluster.commit(renew(&cluster.nodes[&1].image(), GROUP, before, renewal));
+    let survivor = || cluster.nodes[&2].topics().partition("t", 0);
+    cluster.run_until(|| survivor().is_some_and(|it| it.member() != before && it.is_writable()));
+    let commit = Marker {
+        producer_id: 7,
+        producer_epoch: 0,
+        coordinator_epoch: 0,
+        commits: true,
+    };
+    let partition = cluster.partition(2);
+    let end = cluster.nodes[&2].append(&partition, &commit.batch(0)).unwrap().end();
+    let stable = || partition.reader().watermarks().stable;
+    cluster.run_until(|| stable().offset == end.offset);
+    let fetched = partition.fetch_isolated(0, (stable(), Isolation::Committed), 1 << 20);
+    let aborted = fetched.unwrap().unwrap().aborted;
+    aborted.iter().map(|it| it.first_offset).collect()
+}
+
+#[test]
+fn unclean_recovery_aborts_a_transaction_whose_marker_may_be_lost() {
+    assert_detects(Defect::RecoveryLeavesTransactionsOpen, || {
+        aborted_after_unclean_recovery(&NODES) == [0]
+    });
+}
+
+#[test]
+fn unclean_recovery_from_one_of_two_voters_leaves_a_transaction_to_its_coordinator() {
+    assert!(aborted_after_unclean_recovery(&[1, 2]).is_empty());
 }

@@ -7,7 +7,7 @@ use client::admin::{Committed, TopicPartition};
 use client::{ClientError, Cluster};
 use model::WatchPlace;
 
-/// Resets those groups to the recovered `ends`. Returns one message per affected group and partition.
+/// Resets those groups to the recovered `ends`. Returns one message per offset that cannot be reset.
 pub(super) async fn rewind_offsets(
     cluster: &Cluster,
     ends: &BTreeMap<TopicPartition, i64>,
@@ -24,13 +24,13 @@ pub(super) async fn rewind_offsets(
         }
         let outcomes = cluster.commit(&name, &targets).await?;
         for (at @ (topic, index), end) in &targets {
-            lines.push(match outcomes.get(at) {
-                Some(Ok(())) => format!("reset group {name} to offset {end} of {topic}-{index}"),
-                _ => format!(
+            match outcomes.get(at) {
+                Some(Ok(())) => eprintln!("weir: reset group {name} to offset {end} of {topic}-{index}"),
+                _ => lines.push(format!(
                     "group {name} may skip records of {topic}-{index}: stop its members, then reset it to offset {end} with `weir \
                      group reset`"
-                ),
-            });
+                )),
+            }
         }
     }
     Ok(lines)

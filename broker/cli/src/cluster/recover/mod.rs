@@ -2,6 +2,7 @@
 
 mod groups;
 mod metadata;
+mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -10,6 +11,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use client::{ClientError, Cluster};
 use node::metadata::decide::MAX_RECORDS_PER_OPERATION;
+use node::metadata::topic_name::TRANSACTION_STATE_TOPIC;
 use serde::Serialize;
 
 use super::status;
@@ -96,7 +98,8 @@ impl Report for RecoveryPlan {
             .draw(page);
         page.line(Cell::plain(match self.done {
             true => "these partitions have one replica until the lost nodes are replaced (`weir cluster replace`)",
-            false => "nothing was changed: --accept-loss discards the records that only other replicas have, starting at these offsets",
+            false => "nothing was changed: --accept-loss discards the records that only other replicas have, starting at these offsets, \
+                and aborts the transactions that are open there",
         }));
     }
 }
@@ -143,8 +146,8 @@ async fn poll_status(cluster: &ClusterArgs, is_done: impl Fn(&Status) -> bool) -
     }
 }
 
-/// Recovers the partitions, and returns those that still have no leader.
-async fn recover_partitions(cluster: &ClusterArgs, steps: &mut [PartitionRecovery]) -> Result<Vec<String>, ToolError> {
+/// Asks the controller to recover the partitions that have a survivor.
+async fn request_recovery(brokers: &Cluster, steps: &[PartitionRecovery]) -> Result<(), ClientError> {
     let mut requests: BTreeMap<(&str, i32), Vec<i32>> = BTreeMap::new();
     for (step, survivor) in steps.iter().filter_map(|step| Some((step, step.survivor?))) {
         requests
@@ -152,12 +155,25 @@ async fn recover_partitions(cluster: &ClusterArgs, steps: &mut [PartitionRecover
             .or_default()
             .push(step.partition);
     }
-    let brokers = cluster.connect().await?;
     for ((topic, node), partitions) in requests {
         for chunk in partitions.chunks(MAX_RECORDS_PER_OPERATION) {
             brokers.recover(topic, chunk, node).await?;
         }
     }
+    Ok(())
+}
+
+/// Recovers the partitions, and returns the problems that are left to the operator.
+async fn recover_partitions(cluster: &ClusterArgs, steps: &mut [PartitionRecovery]) -> Result<Vec<String>, ToolError> {
+    let recovered = steps.iter().filter(|it| it.survivor.is_some());
+    let recovered: BTreeSet<_> = recovered.map(|it| (it.topic.clone(), it.partition)).collect();
+    // An abort completes only after the recovery, and blocks its connection until then.
+    let (brokers, coordinators) = (cluster.connect().await?, cluster.connect().await?);
+    let ongoing = transactions::ongoing_in(&coordinators, &recovered).await;
+    let (requested, mut aborted) = tokio::join!(request_recovery(&brokers, steps), async {
+        transactions::abort(&coordinators, ongoing?).await
+    });
+    requested?;
     let left = |status: &Status| {
         let without: BTreeSet<String> = leaderless_partitions(status).map(DegradedPartition::name).collect();
         steps.iter().filter(move |step| without.contains(&step.name()))
@@ -166,6 +182,20 @@ async fn recover_partitions(cluster: &ClusterArgs, steps: &mut [PartitionRecover
     let leaderless: Vec<_> = left(&poll_status(cluster, is_done).await?)
         .map(PartitionRecovery::name)
         .collect();
+    if aborted.is_err() || recovered.iter().any(|(topic, _)| topic == TRANSACTION_STATE_TOPIC) {
+        let ongoing = transactions::ongoing_in(&coordinators, &recovered).await;
+        aborted = async { transactions::abort(&coordinators, ongoing?).await }.await;
+    }
+    if let Err(error) = aborted {
+        eprintln!(
+            "weir: cannot abort the open transactions ({error}): one that wrote to these partitions can commit in part; see `weir \
+             transaction list --open`"
+        );
+    }
+    let mut problems = Vec::new();
+    if !leaderless.is_empty() {
+        problems.push(format!("still without a leader: {}", short_list(&leaderless)));
+    }
     if let Err(error) = find_remote_ends(&brokers, steps, &leaderless).await {
         eprintln!("weir: cannot ask where tiered partitions continue ({error}): it may differ from the offset shown");
     }
@@ -176,14 +206,14 @@ async fn recover_partitions(cluster: &ClusterArgs, steps: &mut [PartitionRecover
     let ends: BTreeMap<_, _> = ends.collect();
     if !ends.is_empty() {
         match groups::rewind_offsets(&brokers, &ends).await {
-            Ok(lines) => lines.iter().for_each(|line| eprintln!("weir: {line}")),
+            Ok(failed) => problems.extend(failed),
             Err(error) => eprintln!(
                 "weir: cannot check consumer groups ({error}): a group that has committed a later offset than shown will skip records; \
                  see `weir group describe`"
             ),
         }
     }
-    Ok(leaderless)
+    Ok(problems)
 }
 
 /// A tiered partition continues at the end of its remote log if the survivor's log ends earlier. Partitions in
@@ -238,7 +268,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), ToolError> {
             bail!("{name} matches no partition without a leader; `weir cluster status` lists those");
         }
         let mut partitions = steps(&status);
-        let left = match args.accept_loss {
+        let problems = match args.accept_loss {
             true => recover_partitions(&args.client.cluster, &mut partitions).await?,
             false => Vec::new(),
         };
@@ -246,9 +276,9 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), ToolError> {
             done: args.accept_loss,
             partitions,
         })?;
-        match left.is_empty() {
+        match problems.is_empty() {
             true => Ok(()),
-            false => Err(failed!("still without a leader: {}", short_list(&left))),
+            false => Err(failed!("{}", problems.join("\n  "))),
         }
     })
 }

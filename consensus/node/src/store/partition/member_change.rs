@@ -57,7 +57,8 @@ impl OpenPartition<'_> {
 
     /// Makes this replica the group's only member, in `term` or later.
     pub(crate) fn recover_unclean(&mut self, term: u64) -> Result<(), ReplicaError> {
-        self.recover_unclean_from(self.open()?, term)
+        let replica = self.abort_open_transactions(self.open()?)?;
+        self.recover_unclean_from(replica, term)
     }
 
     /// Like `recover_unclean`, with an already opened replica.
@@ -75,9 +76,14 @@ impl OpenPartition<'_> {
         // The log stays in this directory, whichever member owns it.
         records.extend((self.location() != Home::default()).then(|| Record::Home(self.location())));
         self.journal.commit(self.id, records)?;
+        self.reload_state();
+        Ok(())
+    }
+
+    /// Call after a write to the journal or the log, before the replica is opened again.
+    pub(super) fn reload_state(&mut self) {
         self.state = self.journal.group(self.id).unwrap_or_default();
         self.is_filesystem_synced = false;
-        Ok(())
     }
 
     fn damaged_dir(&self) -> PathBuf {

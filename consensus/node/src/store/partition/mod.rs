@@ -16,6 +16,7 @@ mod notify;
 pub(crate) mod open;
 pub(crate) mod peer_disks;
 mod read_index;
+mod recovered_transactions;
 pub(crate) mod remote_recovery;
 mod replication;
 mod serving_state;

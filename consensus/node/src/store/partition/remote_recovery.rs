@@ -97,6 +97,7 @@ impl OpenPartition<'_> {
         let is_tiered = (rules.is_enabled || state.is_some()) && !Defect::RemoteRecoveryKeepsPointer.is_planted();
         // A corrupt survivor comes here again after its repair.
         let Some(progress) = replica.reach().filter(|_| is_tiered) else {
+            let replica = self.abort_open_transactions(replica)?;
             return self.recover_unclean_from(replica, term);
         };
         let survivor = SurvivingReplica {
@@ -127,7 +128,7 @@ impl OpenPartition<'_> {
         match log {
             RestartLog::Own(markers) => {
                 self.append_markers(&markers)?;
-                let mut replica = self.open()?;
+                let mut replica = self.abort_open_transactions(self.open()?)?;
                 if let Some(state) = state.filter(|_| replica.damage().is_none()) {
                     replica.learn_remote_state(state)?;
                 }
@@ -135,25 +136,6 @@ impl OpenPartition<'_> {
             }
             RestartLog::Prepared(log) => self.replace_log(term, state, log),
         }
-    }
-
-    /// Appends transaction markers in the log's last term, as that term's leader would have. They are synced when the
-    /// replica is next opened.
-    fn append_markers(&mut self, markers: &[Marker]) -> Result<(), ReplicaError> {
-        if markers.is_empty() {
-            return Ok(());
-        }
-        let mut replica = self.open()?;
-        let epoch = replica.reach().map_or(0, |it| it.last_term as i32);
-        self.journal.sync()?;
-        for marker in markers {
-            let batch = marker.batch(self.now_ms);
-            let appended = replica.with_log(|log| log.append(&batch.header, &batch.bytes, epoch, self.now_ms))?;
-            appended.map_err(|error| ReplicaError::Unavailable(error.to_string()))?;
-        }
-        self.state = self.journal.group(self.id).unwrap_or_default();
-        self.is_filesystem_synced = false;
-        Ok(())
     }
 
     fn replace_log(&mut self, term: u64, state: Option<RemoteState>, log: PreparedLog) -> Result<(), ReplicaError> {
