@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use allocator::Allocator;
 use broker::cli::{Cli, Command, ToolError};
+use rustix::fs::Mode;
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator {
@@ -15,7 +16,12 @@ static ALLOCATOR: Allocator = Allocator {
 
 fn main() -> ExitCode {
     Allocator::configure();
-    let result = match Cli::of_process().into_command() {
+    let command = Cli::of_process().into_command();
+    // Every other file that Weir writes may hold records or secrets.
+    if !matches!(command, Command::Man(_)) {
+        rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    }
+    let result = match command {
         Command::Serve(args) => broker::serve::run(&args).map_err(|error| ToolError::Failed(error.to_string())),
         tool => broker::cli::run(&tool),
     };

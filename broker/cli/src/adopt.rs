@@ -4,11 +4,12 @@ use std::path::{Path, PathBuf};
 
 use adopt::{Found, Plan, Target, Written};
 use clap::{Args, ValueHint};
+use node::StoredSettings;
 use node::metadata::decide::ConfigRules;
 use node::metadata::image::{ConfigResource, Image, Overrides};
 use parking_lot::Mutex;
-use rustix::fs::Mode;
 use serde::Serialize;
+use storage::disk::RealDisk;
 
 use super::error::{ToolError, failed};
 use super::log::{KeyArgs, fix_ownership};
@@ -16,11 +17,11 @@ use super::output::{Cell, OutputArgs, Page, Report, human_bytes};
 use super::progress::Progress;
 use super::seed_nodes::SeedNodesArgs;
 use super::{ServeArgs, host_name};
-use weir_config::BrokerSchema;
 use weir_config::vendor::fallback;
+use weir_config::{BrokerSchema, protection};
 
 const NO_CONFIG_WARNING: &str = "Kafka's server.properties is not part of its log directories. Start Weir with that file; otherwise \
-    topics without their own retention lose records older than 7 days, and ACLs are not enforced";
+    topics without their own retention lose records older than 7 days";
 
 /// Arguments of `weir adopt`.
 #[derive(Debug, Args)]
@@ -69,7 +70,7 @@ struct AdoptReport {
 }
 
 pub(super) fn run(args: &AdoptArgs) -> Result<(), ToolError> {
-    let plan = args.plan()?;
+    let (plan, protections) = args.plan()?;
     if let Some(data_dir) = &args.data_dir {
         plan.check_target(data_dir)?;
     }
@@ -88,12 +89,13 @@ pub(super) fn run(args: &AdoptArgs) -> Result<(), ToolError> {
     for line in found.losses.iter().chain(&found.notes) {
         eprintln!("weir: {}", line.replace(char::is_control, " "));
     }
-    let written = Some(args.write_data_dir(plan, data_dir)?);
+    let written = Some(args.write_data_dir(plan, protections, data_dir)?);
     args.output.show(&AdoptReport { found, written })
 }
 
 impl AdoptArgs {
-    fn plan(&self) -> Result<Plan, ToolError> {
+    /// Also returns the protective settings of `--config`.
+    fn plan(&self) -> Result<(Plan, Option<StoredSettings>), ToolError> {
         let serve = ServeArgs {
             config: self.config.clone(),
             // Overrides Kafka's log.dirs.
@@ -132,12 +134,15 @@ impl AdoptArgs {
             Some(_) => plan.found.notes.extend(config.warnings()),
             None => plan.found.notes.push(NO_CONFIG_WARNING.to_owned()),
         }
-        Ok(plan)
+        Ok((plan, self.config.as_ref().map(|_| protection::to_store(&config))))
     }
 
-    fn write_data_dir(&self, plan: Plan, data_dir: &Path) -> Result<Written, ToolError> {
-        // Use the same file permissions as the broker.
-        rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    fn write_data_dir(
+        &self,
+        plan: Plan,
+        protections: Option<StoredSettings>,
+        data_dir: &Path,
+    ) -> Result<Written, ToolError> {
         let disk = |dir: &Path| self.key.new_disk(dir);
         let (bar, done) = (Progress::for_records(None, true), Mutex::new((0, 0)));
         let progress = |records: u64, bytes: u64| {
@@ -153,6 +158,9 @@ impl AdoptArgs {
             progress: &progress,
         });
         bar.finish();
+        if let Some(settings) = protections.filter(|_| written.is_ok()) {
+            settings.write(&RealDisk::new(1), data_dir).map_err(ToolError::failed)?;
+        }
         let written = written?;
         // Kafka applied the vendor settings, so the node must not start without them.
         fallback::mark(data_dir).map_err(|error| {

@@ -12,7 +12,7 @@ use node::metadata::topic_name::{is_internal_topic, validate_topic_name};
 pub(super) const AUTHORIZER: &str = "authorizer.class.name";
 pub(super) const NO_AUTHORIZER: &str = "no authorizer is configured, so all clients have full access";
 /// Kafka's KRaft authorizer and its ZooKeeper-era authorizer, which evaluate ACLs the same way.
-const AUTHORIZER_CLASSES: [&str; 2] = [
+pub(super) const AUTHORIZER_CLASSES: [&str; 2] = [
     "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "kafka.security.authorizer.AclAuthorizer",
 ];

@@ -242,6 +242,7 @@ impl BrokerConfig {
     fn build(settings: Settings, host_name: &str, is_standalone: bool) -> Result<Self, ConfigError> {
         let node = NodeConfig::new(settings.clone())?;
         check_values(&settings)?;
+        overridden::reject_plaintext_flag(&settings)?;
         let node_id = node_id::resolve(&settings)?;
         let defaults = TopicConfig::resolve(&settings, &Overrides::new(), TopicKind::User);
         let (data_dir, further_dirs) = super::log_dirs::read(&settings)?;

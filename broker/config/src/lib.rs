@@ -32,6 +32,7 @@ mod node_id;
 mod overridden;
 pub mod password;
 pub mod problems;
+pub mod protection;
 pub mod quotas;
 pub mod references;
 pub mod reloadable;

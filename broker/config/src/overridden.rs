@@ -1,12 +1,33 @@
-//! Warnings for security settings that a higher-precedence source overrides, as `--listen` does with a file's `listeners`.
+//! Security settings that a higher-precedence source overrides.
 //!
 //! An overridden value is not validated, so that a flag can correct a file. An operator who relies on the file still has to
 //! learn that connections are not secured.
 
 use super::authorization::{AUTHORIZER, NO_AUTHORIZER};
+use super::error::conflict;
 use super::listeners::protocol_map;
-use super::settings::{Assignment, Settings, checked_property};
-use super::{ConfigError, properties};
+use super::settings::{Assignment, Origin, Settings, checked_property};
+use super::{ConfigError, HostPort, properties};
+
+/// Rejects `--listen` in place of secured `listeners`: the flag names an address, but would also turn off TLS and SASL. A loopback
+/// address, as for trying out a file, is no more open than the default.
+pub(super) fn reject_plaintext_flag(settings: &Settings) -> Result<(), ConfigError> {
+    let is_secured = |it: &&Assignment| it.name == "listeners" && is_replaced_by_plaintext(settings, &it.value);
+    let is_loopback = |it: &str| it.parse::<HostPort>().is_ok_and(|it| it.is_loopback());
+    let listener = settings.text("listeners").unwrap_or_default();
+    let is_exposed = settings.origin("listeners") == Origin::Flag("--listen")
+        && !listener.strip_prefix("PLAINTEXT://").is_some_and(is_loopback);
+    match settings.hidden().iter().find(is_secured) {
+        Some(Assignment { value, origin, .. }) if is_exposed => {
+            let problem = format!(
+                "it would replace listeners={value} from {origin} with a port without TLS or authentication: remove --listen, and \
+                 change listeners instead"
+            );
+            Err(conflict(settings, "listeners", problem))
+        }
+        _ => Ok(()),
+    }
+}
 
 /// One warning per overridden security setting, naming both sources.
 pub(super) fn warnings(settings: &Settings) -> Vec<String> {

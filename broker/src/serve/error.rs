@@ -6,6 +6,7 @@ use node::StartError;
 use storage::disk::LockError;
 use weir_cli::LoadError;
 use weir_config::encryption::KeyError;
+use weir_config::protection::MissingProtection;
 use weir_kafka::users;
 use weir_network::authentication::AuthenticatorError;
 use weir_network::peers::ClusterError;
@@ -33,6 +34,9 @@ pub enum ServeError {
     /// The settings describe a multi-broker cluster, but this broker would start standalone.
     #[error("{0}")]
     NotAlone(String),
+    /// Settings that protect the data are missing.
+    #[error(transparent)]
+    Protection(#[from] MissingProtection),
     /// A listen address cannot be bound.
     #[error("cannot listen on {address}: {source}: {}choose another with {flag}", in_use_hint(.source))]
     Listen {

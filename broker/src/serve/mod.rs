@@ -24,6 +24,7 @@ mod logging;
 mod maintenance;
 mod node_metrics;
 mod process;
+mod protection;
 mod readiness;
 mod ready_line;
 mod remote_metrics;
@@ -165,7 +166,7 @@ async fn serve(
     if let Some(AuditTarget::File(path)) = &config.access.audit_to {
         weir_network::audit::file::open(path).map_err(|source| ServeError::Audit(path.clone(), source))?;
     }
-    file_permissions::restrict_at_start(&config);
+    file_permissions::restrict_log_dirs(&config);
     let notify = systemd::Notifier::from_env();
     let (opening, syncs) = (config.clone(), ephemeral.is_none());
     let cluster = match &config.cluster {
@@ -188,6 +189,8 @@ async fn serve(
         .extend_timeout(stop.run_or_exit_on_signal(open))
         .await
         .map_err(ServeError::Threads)??;
+    // Before the first thread that could delete records.
+    protection::check(&config, &node).inspect_err(|_| node.stop())?;
     let threads = NodeThreads::start(&node).map_err(ServeError::Threads)?;
     match &cluster {
         None => listen::register(&node, &config, &listeners).await?,
@@ -201,6 +204,7 @@ async fn serve(
             registering.await.map_err(ServeError::Threads)??;
         }
     }
+    protection::store(&config, &node)?;
     let current_config = Arc::new(LiveConfig::of(&config, &node.image()));
     let context = Context::new(node.clone(), current_config).with_loggers(loggers);
     let context = Arc::new(context.with_cluster(cluster.clone()));
@@ -232,10 +236,6 @@ async fn serve(
         cluster.join_tables(&tables).map_err(ServeError::Threads)?;
     }
     node.set_observer(Arc::new(Observers::new(observers)));
-    tokio::spawn(file_permissions::restrict_on_first_secret(
-        node.clone(),
-        config.data_dir.clone(),
-    ));
     users::first::make(&context).await?;
     let authenticators = keys.into_authenticators(&config, &context, &metrics).await?;
     let authorizer = Arc::new(TableAuthorizer::new(&context));

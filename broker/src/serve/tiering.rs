@@ -68,6 +68,9 @@ impl Tiering {
             );
             return Err(ServeError::RemoteStore(problem));
         }
+        if let Some(folder) = &location.local {
+            super::file_permissions::restrict_remote_store(folder.clone());
+        }
         let keys = remote
             .key
             .as_ref()

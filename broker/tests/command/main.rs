@@ -23,6 +23,7 @@ mod metadata_snapshots;
 mod metrics;
 mod nodes;
 mod partial_tables;
+mod protection;
 mod queries;
 mod rebalance;
 mod records;

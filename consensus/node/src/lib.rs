@@ -41,6 +41,8 @@ pub use config::host_limits;
 pub use config::{CatchUpRules, InSyncRules, PartitionSettings, RowCheck, TopicSettings};
 pub use data_dir::new_dir::{NewDir, NewDirError};
 pub use data_dir::partition_dir::{count_strays, is_partition_name, strays_of, tagged_strays, topic_id_of};
+pub use data_dir::permissions::restrict_permissions;
+pub use data_dir::stored_settings::StoredSettings;
 pub use data_dir::{
     ClusterIdentity, DataDirError, FORMAT, META, Meta, note_encryption, read as read_meta, write as write_meta,
 };

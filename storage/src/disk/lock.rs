@@ -2,6 +2,7 @@
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 /// The lock file in the data directory. It is never deleted, since two processes could then lock two different files.
@@ -41,6 +42,7 @@ impl DirLock {
             .read(true)
             .write(true)
             .create(true)
+            .mode(0o600)
             .truncate(false) // keep the holder's pid readable until we own the lock
             .open(&path)
             .map_err(failed)?;

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, btree_map};
 use std::fs;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -33,7 +33,7 @@ use crate::log::{PARTITION_METADATA, is_weir_file};
 /// The file in which Linux exposes the boot id.
 pub const BOOT_ID_PATH: &str = "/proc/sys/kernel/random/boot_id";
 
-/// The operating system's filesystem. Cheap to clone; clones share the descriptor cache.
+/// The operating system's filesystem. Only the owner can access the files and directories that it creates. Cheap to clone; clones share the descriptor cache.
 #[derive(Debug, Clone)]
 pub struct RealDisk {
     shared: Arc<Shared>,
@@ -192,7 +192,7 @@ impl Disk for RealDisk {
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        fs::create_dir_all(dir)?;
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
         self.filesystem(dir).map(drop) // start tracking writeback errors for `syncfs`
     }
 
@@ -292,7 +292,7 @@ impl Disk for RealDisk {
 }
 
 fn open_file(path: &Path, flags: OFlags) -> io::Result<OwnedFd> {
-    let mode = Mode::RUSR | Mode::WUSR | Mode::RGRP | Mode::ROTH;
+    let mode = Mode::RUSR | Mode::WUSR;
     Ok(retry_on_intr(|| rustix::fs::open(path, flags | OFlags::CLOEXEC, mode))?)
 }
 

@@ -10,7 +10,6 @@ use std::num::NonZeroUsize;
 use backup::{ClusterSource, Error, Store};
 use clap::{Args, Subcommand};
 use objects::Location;
-use rustix::fs::Mode;
 
 use super::cluster_args::{ClientArgs, block_on};
 use super::error::{ToolError, failed};
@@ -141,9 +140,7 @@ async fn verify(at: &LocationArgs, id: Option<&str>, all: bool) -> Result<(), To
     ToolError::fail_silently_if(!verified.problems.is_empty())
 }
 
-/// Also sets the umask so that only the owner can read new files: a backup contains every record, unencrypted.
 fn open_store(location: &str) -> Result<Store, ToolError> {
-    rustix::process::umask(Mode::RWXG | Mode::RWXO);
     let location = Location::named_reporting(location, crate::confirm::warn).map_err(ToolError::usage)?;
     Ok(Store::at(location))
 }

@@ -133,6 +133,14 @@ fn warns_if_a_flag_overrides_a_security_setting() {
 }
 
 #[test]
+fn listen_flag_does_not_replace_secured_listeners() {
+    let mut assignments = in_file(&[("listeners", "SASL_SSL://:9093")]);
+    assignments.push(assignment("listeners", "PLAINTEXT://h:7", Origin::Flag("--listen")));
+    let error = broker_of(assignments).unwrap_err().to_string();
+    assert!(error.contains("remove --listen"), "{error}");
+}
+
+#[test]
 fn overriding_secured_listeners_warns_only_about_plaintext() {
     let warns = |listeners| {
         let mut assignments = in_file(&[

@@ -6,6 +6,7 @@ mod hint;
 mod java_properties;
 mod listeners;
 mod properties;
+mod protection;
 mod roles;
 mod standalone;
 mod topic;

@@ -215,15 +215,10 @@ fn user_command_reads_passwords_from_stdin_or_file_and_explains_errors() {
             said.err
         );
     }
-    // Permissions are restricted even though the broker started without security.
-    eventually(
-        || mode_of_metadata(&broker) == 0o700,
-        || "the metadata stays open".to_owned(),
-    );
 }
 
 #[test]
-fn password_setting_is_hidden_in_output_and_makes_metadata_owner_only() {
+fn password_setting_is_hidden_in_output() {
     let broker = Weir::start();
     let set = captured(broker.run(
         &["config", "set", "--broker", "1", "ssl.keystore.password=hunter2"],
@@ -234,10 +229,6 @@ fn password_setting_is_hidden_in_output_and_makes_metadata_owner_only() {
         "{}{}",
         set.out,
         set.err
-    );
-    eventually(
-        || mode_of_metadata(&broker) == 0o700,
-        || "the metadata stays open".to_owned(),
     );
 }
 

@@ -8,7 +8,9 @@
 
 pub(crate) mod new_dir;
 pub(crate) mod partition_dir;
+pub(crate) mod permissions;
 pub mod roster;
+pub(crate) mod stored_settings;
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,15 +1,17 @@
 //! Startup and shutdown of an embedded database.
 
+use std::fs::DirBuilder;
 use std::mem::ManuallyDrop;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
 use model::{Error, Index, Result};
-use node::config::{ConfiguredTopics, NodeConfig, Settings, metadata_partition};
+use node::config::{ConfiguredTopics, NodeConfig, metadata_partition};
 use node::metadata::image::Image;
 use node::{
-    Clock, Node, NodeThreads, OpenNode, Partition, RingSettings, StartError, SystemClock, TopicObserver, host_limits,
-    read_meta, topic_id,
+    Clock, Node, NodeThreads, OpenNode, Partition, RingSettings, StartError, StoredSettings, SystemClock,
+    TopicObserver, host_limits, read_meta, topic_id,
 };
 use rustix::process::{Resource, getrlimit};
 use storage::disk::{DirLock, Disk, LockError, RealDisk, SimulatedDisk};
@@ -63,13 +65,19 @@ impl Database {
     /// Opens the database, creating the directory if needed, and locks it against other processes.
     pub(crate) fn open(dir: &Path) -> Result<Arc<Self>> {
         let failed = |error: std::io::Error| Error::Unavailable(format!("{}: {error}", dir.display()));
-        std::fs::create_dir_all(dir).map_err(failed)?;
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(dir)
+            .map_err(failed)?;
         // Use an absolute path, for clear error messages and in case the working directory changes.
         let dir = dir.canonicalize().map_err(failed)?;
         let lock = DirLock::acquire(&dir).map_err(|error| match &error {
             LockError::Held { .. } => Error::Locked(error.to_string()),
             LockError::Io { .. } => Error::Unavailable(error.to_string()),
         })?;
+        // Files of another owner, or on a filesystem without permissions, stay as they are.
+        let _ = node::restrict_permissions(&dir);
         let limit = getrlimit(Resource::Nofile).current;
         let limit = limit.map_or(DEFAULT_FILE_LIMIT, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
         let disk = RealDisk::new(host_limits::open_files(limit));
@@ -82,7 +90,14 @@ impl Database {
     }
 
     fn start(disk: Arc<dyn Disk>, dir: &Path, lock: Option<DirLock>) -> Result<Arc<Self>> {
-        let config = NodeConfig::new(Settings::default()).map_err(unavailable)?;
+        // In a broker's directory, keep what that broker would keep.
+        let mut stored = StoredSettings::read(&*disk, dir)
+            .map_err(unavailable)?
+            .unwrap_or_default();
+        stored
+            .0
+            .retain(|name, _| name.starts_with("log.") || name.starts_with("producer."));
+        let config = NodeConfig::new(stored.settings()).map_err(unavailable)?;
         let meta = read_meta(&*disk, dir).map_err(unavailable)?;
         let open = OpenNode {
             disk,

@@ -74,9 +74,11 @@ impl Maintenance {
                 node.scrubber().run(rate * RETRY_INTERVAL.as_secs(), interval_ms);
             }
         })?;
-        maintenance.spawn_periodic(CLEANER_INTERVAL, "weir-clean", node, move |node, stop| {
-            compact_due_logs(node, &cleaner, stop)
-        })?;
+        if config.cleaner.enable {
+            maintenance.spawn_periodic(CLEANER_INTERVAL, "weir-clean", node, move |node, stop| {
+                compact_due_logs(node, &cleaner, stop)
+            })?;
+        }
         Ok(maintenance)
     }
 

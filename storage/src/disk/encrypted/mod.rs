@@ -34,8 +34,15 @@ use crate::ring::RingName;
 
 /// The file that identifies the data directory's owner and format.
 const META: &str = "weir.meta";
-/// Files read before a key is available. They contain only ids, or are already encrypted.
-const PLAINTEXT_FILES: [&str; 5] = [META, "weir.dirs", KEYRING, "directory.id", PARTITION_METADATA];
+/// Files read before a key is available. They contain only ids and settings without secrets, or are already encrypted.
+const PLAINTEXT_FILES: [&str; 6] = [
+    META,
+    "weir.dirs",
+    "weir.settings",
+    KEYRING,
+    "directory.id",
+    PARTITION_METADATA,
+];
 /// Entries that show that Weir or Apache Kafka has already used a data directory.
 const USED_DIR_MARKERS: [&str; 3] = [META, "journal", "meta.properties"];
 /// Suffix of a file that is being written and not yet in place.
