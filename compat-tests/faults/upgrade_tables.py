@@ -51,10 +51,12 @@ class Tables:
             self._write(node)
         for number, (release, cli) in enumerate(self._clis.items(), self._steps):
             name, node = f"{release}-{self._steps}", self._random.choice(NODES)
+            # Our CLI creates views only in a finalized cluster.
+            creator = cli if self._has_types else self._clis["earlier"]
             if number % 2:
-                self._create_view(self._latest_views, f"latest-{name}", "orders", "-p", "1", node=node, cli=cli)
+                self._create_view(self._latest_views, f"latest-{name}", "orders", "-p", "1", node=node, cli=creator)
             else:
-                self._create_view(self._counting_views, f"sales-{name}", "placed", "-p", "1", *BY_SHOP, node=node, cli=cli)
+                self._create_view(self._counting_views, f"sales-{name}", "placed", "-p", "1", *BY_SHOP, node=node, cli=creator)
             self._import(f"imported-{name}", node, cli)
         stats = self._get(1, f"imported-ours-{self._steps}", stats="true")
         _check("whether an import declares columns", "columns" in stats, self._has_types)
@@ -103,7 +105,7 @@ class Tables:
     def _create_view(self, views: list[str], name: str, *definition: str, node: int = 1, cli: Path | None = None) -> None:
         create = ("view", "create", name, "--from", *definition)
         self._cluster.does(*create, node=node, cli=cli)
-        self._cluster.does(*create, "--if-not-exists", node=node)
+        self._cluster.does(*create, "--if-not-exists", node=node, cli=None if self._has_types else cli)
         for reader in self._clis.values():
             self._cluster.does("view", "wait", name, node=node, cli=reader)
             self._cluster.does("view", "describe", name, node=node, cli=reader)

@@ -96,7 +96,7 @@ def equals_database(pipeline: Pipeline) -> str:
 
 
 def toast(pipeline: Pipeline) -> str:
-    """Unchanged TOASTed columns keep their values. After a key change they are missing, unless the replica identity is full."""
+    """Unchanged TOASTed columns keep their values. After a key change they are missing, which stops the view, unless the replica identity is full."""
     database = pipeline.database
     pipeline.create("documents", "pg.public.documents", "--partitions=2")
     pipeline.await_equal("documents", "documents")
@@ -108,13 +108,14 @@ def toast(pipeline: Pipeline) -> str:
     pipeline.await_equal("documents-late", "documents")
 
     database.ask("update documents set id = 12 where id = 2")
+    until("the view stops", lambda: _describe("documents")["state"] == "stopped")
+    has(_describe("documents")["reason"], "REPLICA IDENTITY FULL")
+    call("view", "resume", "documents", "--accept-loss")
     until("the new key arrives", lambda: _kv_get("documents", "12").returncode == 0)
-    same(json.loads(_get("documents", "12"))["body"], PLACEHOLDER)
-    assert _describe("documents")["unfilled"] > 0, "the placeholders were not counted"
+    same(json.loads(_get("documents", "12")), {"id": 12, "version": 2})
+    assert _describe("documents")["unfilled"] > 0, "the missing values were not counted"
     database.ask("""alter table documents replica identity full;
                     update documents set version = 4 where id = 12; update documents set id = 13 where id = 3""")
-    # PostgreSQL cannot parse a placeholder as an array of dates, so compare only after it is gone.
-    until("the placeholder is replaced", lambda: PLACEHOLDER not in _get("documents", "12"))
     return f"{pipeline.await_equal('documents', 'documents')} rows with five TOASTed columns"
 
 

@@ -3,6 +3,7 @@
 mod access;
 mod backups_and_links;
 mod cluster;
+mod exactness;
 mod registered;
 mod restores;
 mod upserts;
@@ -121,7 +122,7 @@ fn a_view_has_the_latest_value_of_each_key_across_source_partitions() {
     );
     assert!(run(&weir, "view create now --from orders --dry-run").contains("would be created"));
     assert_eq!(weir.json(&["view", "list"]), json!([]));
-    run(&weir, "view create now --from orders -p 3 --index n");
+    run(&weir, "view create now --from orders -p 3 --index n --on-error skip");
     assert!(run(&weir, "view create now --from orders --if-not-exists").contains("exists"));
     assert_eq!(rows(&weir, "now"), json!({"a": {"n": 4}, "b": {"n": 2}, "c": {"n": 3}}));
 
@@ -134,7 +135,7 @@ fn a_view_has_the_latest_value_of_each_key_across_source_partitions() {
     feed(
         &weir,
         "produce orders -K = -p 2 -Z -z lz4",
-        "a={\"n\":5}\nb=\nc=[1]\n__weir_checkpoint={}\n",
+        "a={\"n\":5}\nb=\na=[1]\n__weir_checkpoint={}\nc=\n",
     );
     assert_eq!(get(&weir, "/kv/now/a?min_offset=2:0"), json!({"n": 5}));
     assert_eq!(rows(&weir, "now"), json!({"a": {"n": 5}}));
@@ -187,7 +188,7 @@ fn a_view_has_the_latest_value_of_each_key_across_source_partitions() {
 
     assert!(run_err(&weir, "view delete orders --yes").contains("not a view"));
     run(&weir, "view delete now --yes");
-    run(&weir, "view create now --from orders");
+    run(&weir, "view create now --from orders --on-error skip");
     assert_eq!(rows(&weir, "now"), json!({"a": {"n": 5}, "z": {"n": 6}}));
 }
 
@@ -289,7 +290,7 @@ fn windows_take_late_records_until_they_expire() {
     run(&weir, "topic create t");
     run(
         &weir,
-        "view create v --from t --window 1d --retain 18250d --time-field at --avg n --min n --max n",
+        "view create v --from t --window 1d --retain 18250d --time-field at --avg n --min n --max n --on-error skip",
     );
     let at = |time: &str, n: f64| json!({"at": time, "n": n}).to_string() + "\n";
     let records = [
@@ -318,7 +319,7 @@ fn a_stopped_view_says_why_and_can_be_resumed() {
     let weir = Weir::start();
     run(&weir, "topic create t");
     feed(&weir, "produce t -K =", "a={}\nb=oops\nc={}\n");
-    run(&weir, "view create v --from t --on-error stop");
+    run(&weir, "view create v --from t");
     assert!(await_stopped(&weir, "v").starts_with("t-0 at offset 1: invalid record"));
     let weir = restart(weir);
     assert!(run_err(&weir, "view wait v").contains("is stopped"));

@@ -33,6 +33,7 @@ struct Metadata {
     source: Arc<Topic>,
     source_tombstone_ms: Option<i64>,
     resume: i64,
+    is_source_table: bool,
 }
 
 /// The requests to the source's leaders. Each source partition is in at most one.
@@ -40,7 +41,7 @@ struct Metadata {
 struct SourcePulls {
     running: JoinSet<PullResponse>,
     in_flight: BTreeSet<i32>,
-    /// When the last pull of a partition failed.
+    /// When the last pull of a partition failed, or had to wait for a schema.
     failures: BTreeMap<i32, Instant>,
 }
 
@@ -64,7 +65,9 @@ impl Task {
             self.cluster_time_ms().map_err(|it| it.to_string())?,
         )
         .for_partition(replica.partition.id.partition);
-        if epoch >= FIRST_RECOVERY_EPOCH {
+        // A table has no rows before its first offset either.
+        let needs_history = replica.view.mapper.spec().reads_changes() && !metadata.is_source_table;
+        if needs_history || epoch >= FIRST_RECOVERY_EPOCH {
             writer.require_whole_source();
         }
         let mut pulls = SourcePulls::default();
@@ -83,11 +86,18 @@ impl Task {
             let batch = batch.map_err(|it| it.to_string())?;
             pulls.start(&views, &replica, &metadata.source, &writer);
             if let Some((bytes, batch)) = batch {
+                if replica.partition.lacks_replicas() {
+                    return Err(format!(
+                        "{} has fewer in-sync replicas than min.insync.replicas",
+                        replica.partition
+                    ));
+                }
                 self.append(table, epoch, &bytes, &batch)
                     .await
                     .map_err(|it| it.to_string())?;
             }
             self.catch_up().await?;
+            replica.track_backlog(&views, &writer);
             if writer.has_input() {
                 replica.stall.lock().record_busy(Instant::now());
             } else if writer.wanted().next().is_none() {
@@ -163,6 +173,7 @@ impl Metadata {
             source,
             source_tombstone_ms: is_compacted.then_some(config.delete_retention_ms),
             resume: view.resume_setting(&image),
+            is_source_table: config.kv_enable,
         })
     }
 }
@@ -212,6 +223,9 @@ impl SourcePulls {
                     Ok(share) => {
                         if share.loss.is_none() && share.from.next >= share.last_stable {
                             replica.stall.lock().record_progress(partition, now);
+                        }
+                        if writer.awaits_schema(partition) {
+                            self.failures.insert(partition, now);
                         }
                         writer.receive(share, requested_ms);
                     }

@@ -69,7 +69,6 @@ struct View {
     readable_until_ms: Vec<AtomicU64>,
     /// The last known end offset of each source partition. Refreshed only while the view is paused or stopped.
     source_ends: Mutex<BTreeMap<i32, i64>>,
-    schema_waits: Mutex<registered::SchemaWaits>,
     column_updates: columns::ColumnUpdates,
 }
 
@@ -183,7 +182,6 @@ impl View {
             mapper: Mapper::from_spec(spec, keys, partitions as i32).map_err(|it| it.to_string())?,
             readable_until_ms: (0..partitions).map(|_| AtomicU64::new(0)).collect(),
             source_ends: Mutex::default(),
-            schema_waits: Mutex::default(),
             column_updates: Arc::default(),
         })
     }

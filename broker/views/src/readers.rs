@@ -291,7 +291,7 @@ fn unreadable_error(view: &View, status: &PartitionStatus) -> Error {
             format!("view '{name}' is not built yet, and is paused: {reason}")
         }
         (Some(reason), _) | (None, Some(reason)) => format!(
-            "view '{name}' is {}: {}. Over HTTP, add `stale` to read it anyway; see `weir view describe {name}`",
+            "view '{name}' is {}: {}. `weir view describe {name}` shows how to continue; over HTTP, add `stale` to read it anyway",
             status.state().name(),
             redact_view_reason(reason)
         ),

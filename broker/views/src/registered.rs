@@ -1,10 +1,8 @@
-//! Decodes source records by their registered schemas, and waits for a schema that is registered after its record.
+//! Decodes source records by their registered schemas.
 //!
 //! Invariant: a schema counts as unknown only after the registry was read later than the record.
 
 use std::cell::Cell;
-use std::collections::{HashMap, HashSet};
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use schemas::registry::{State, ValueError, Values};
@@ -12,63 +10,30 @@ use weir_view::{DecodeError, SourceRecord};
 
 use super::{View, Views};
 
-/// Shorter than the stall timeout, so that a bad record delays a view but does not make it refuse reads.
-const MAX_SCHEMA_WAIT: Duration = Duration::from_secs(20);
 /// Registries count their ids from 1, or from 100,001. Other ids come from bytes that only begin with a zero.
 const PLAUSIBLE_IDS: std::ops::Range<i32> = 1..1 << 24;
-const MAX_ABANDONED_IDS: usize = 1024;
-
-/// One view's waits for unknown schemas. A wait covers all records that the partition had when it began, so any number
-/// of bad records costs one wait.
-#[derive(Default)]
-pub(super) struct SchemaWaits {
-    /// The end offset and the deadline of each source partition's last wait.
-    partitions: HashMap<i32, (i64, Instant)>,
-    /// Ids that were not registered in time.
-    abandoned: HashSet<i32>,
-}
-
-impl SchemaWaits {
-    fn should_wait(&mut self, id: i32, partition: i32, unread: std::ops::Range<i64>, now: Instant) -> bool {
-        if !PLAUSIBLE_IDS.contains(&id) || self.abandoned.contains(&id) {
-            return false;
-        }
-        let (end, deadline) = self.partitions.entry(partition).or_insert((unread.start, now));
-        if unread.start >= *end {
-            (*end, *deadline) = (unread.end, now + MAX_SCHEMA_WAIT);
-        }
-        if now >= *deadline && self.abandoned.len() < MAX_ABANDONED_IDS {
-            self.abandoned.insert(id);
-        }
-        now < *deadline
-    }
-}
 
 /// Decodes the records that one pull reads from one partition.
 pub(super) struct SchemaReader<'a> {
     views: &'a Views,
     view: &'a View,
-    partition: i32,
-    end_offset: i64,
     has_refreshed: Cell<bool>,
-    is_waiting: Cell<bool>,
+    has_unknown_schema: Cell<bool>,
 }
 
 impl<'a> SchemaReader<'a> {
-    pub(super) fn new(views: &'a Views, view: &'a View, partition: i32, end_offset: i64) -> Self {
+    pub(super) fn new(views: &'a Views, view: &'a View) -> Self {
         SchemaReader {
             views,
             view,
-            partition,
-            end_offset,
             has_refreshed: Cell::new(false),
-            is_waiting: Cell::new(false),
+            has_unknown_schema: Cell::new(false),
         }
     }
 
-    /// Whether decoding has stopped at a record whose schema may still be registered.
-    pub(super) fn is_waiting(&self) -> bool {
-        self.is_waiting.get()
+    /// Whether a record so far has a schema that may still be registered.
+    pub(super) fn has_unknown_schema(&self) -> bool {
+        self.has_unknown_schema.get()
     }
 
     /// `bytes` is the key or the value of `record`. Errors omit the registry's message, because it can quote the record.
@@ -83,18 +48,12 @@ impl<'a> SchemaReader<'a> {
         if may_be_outdated && !self.has_refreshed.replace(true) {
             decoded = self.try_decode(record, bytes, true)?;
         }
-        let should_wait = |id| {
-            let mut waits = self.view.schema_waits.lock();
-            waits.should_wait(id, self.partition, record.offset..self.end_offset, Instant::now())
-        };
         decoded.map(Bytes::from).map_err(|error| match error {
-            ValueError::Unknown { id, .. } if should_wait(id) => {
-                self.is_waiting.set(true);
-                DecodeError::Unavailable("the record's schema is not registered yet".to_owned())
+            ValueError::Unknown { id, .. } if PLAUSIBLE_IDS.contains(&id) => {
+                self.has_unknown_schema.set(true);
+                DecodeError::UnknownSchema(id)
             }
-            ValueError::Unknown { .. } | ValueError::Unparsed(..) => {
-                DecodeError::Invalid("the record's schema is not registered".to_owned())
-            }
+            ValueError::Unparsed(id, _) => DecodeError::Invalid(format!("the record's schema {id} cannot be parsed")),
             _ => DecodeError::Invalid("the record does not match a registered schema".to_owned()),
         })
     }
@@ -125,21 +84,4 @@ impl<'a> SchemaReader<'a> {
 fn is_binary_long(state: &State, topic: &str, key: &[u8]) -> bool {
     let has_subject = |suffix| state.schema_ids(&format!("{topic}-{suffix}")).next().is_some();
     key.len() == size_of::<i64>() && has_subject("value") && !has_subject("key")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn one_wait_covers_all_records_that_existed_when_it_began() {
-        let (mut waits, start) = (SchemaWaits::default(), Instant::now());
-        let later = start + MAX_SCHEMA_WAIT;
-        assert!(!waits.should_wait(0, 0, 4..100, start) && !waits.should_wait(1 << 30, 0, 4..100, start));
-        assert!(waits.should_wait(7, 0, 5..100, start));
-        assert!(waits.should_wait(7, 0, 5..150, start + MAX_SCHEMA_WAIT / 2));
-        assert!(!waits.should_wait(7, 0, 5..200, later) && !waits.should_wait(8, 0, 99..200, later));
-        assert!(!waits.should_wait(7, 0, 100..200, later), "an id is awaited only once");
-        assert!(waits.should_wait(9, 0, 101..200, later) && waits.should_wait(9, 1, 0..1, later));
-    }
 }

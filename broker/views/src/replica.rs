@@ -14,7 +14,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::{block_in_place, yield_now};
 use tokio::time::sleep;
 use uuid::Uuid;
-use weir_view::{Checkpoint, PartitionStatus, STATE_HEADER, State, ViewRecord};
+use weir_view::{Checkpoint, PartitionStatus, STATE_HEADER, State, ViewRecord, Writer};
 
 use super::source::checked_records;
 use super::stall::StallDetector;
@@ -38,6 +38,8 @@ pub(super) struct Replica {
     pub(super) partition: Arc<Partition>,
     pub(super) report: watch::Sender<ReplicaProgress>,
     pub(super) stall: Mutex<StallDetector>,
+    /// When the leader was last paused or stopped, until it has caught up.
+    halted_ms: Mutex<Option<i64>>,
     /// The number of readers waiting for progress.
     pub(super) waiters: AtomicUsize,
     /// Notified when a reader starts waiting.
@@ -75,22 +77,61 @@ impl Replica {
             partition,
             report: watch::Sender::default(),
             stall: Mutex::new(StallDetector::new(Instant::now())),
+            halted_ms: Mutex::default(),
             waiters: AtomicUsize::new(0),
             new_waiter: Notify::new(),
         }
     }
 
     pub(super) fn status(&self, views: &Views) -> PartitionStatus {
-        let paused = self.stall.lock().pause_reason(Instant::now());
-        let (image, report) = (views.node.image(), self.report.borrow());
-        let resume = self.view.resume_setting(&image);
-        let stopped = report.checkpoint.as_ref().and_then(|it| it.stop_reason(resume));
+        let checkpoint = self.report.borrow().checkpoint.clone();
+        let (stopped, mut paused) = self.halt_reasons(views, checkpoint.as_ref());
+        if self.halted_ms.lock().is_some() && checkpoint.as_ref().is_some_and(|it| it.is_built) {
+            paused.get_or_insert_with(|| "it is catching up with its source after a pause".to_owned());
+        }
         PartitionStatus {
             broker: views.node.meta().node_id,
-            checkpoint: report.checkpoint.clone(),
-            stopped: self.view.source(&image).err().or(stopped.map(str::to_owned)),
+            checkpoint,
+            stopped,
             paused,
         }
+    }
+
+    /// Ends a pause once the leader has applied the records that arrived during it.
+    pub(super) fn track_backlog(&self, views: &Views, writer: &Writer) {
+        if !self.note_halt(views) {
+            self.halted_ms
+                .lock()
+                .take_if(|since_ms| writer.has_caught_up(*since_ms));
+        }
+    }
+
+    /// Returns whether the partition is stopped or paused.
+    fn note_halt(&self, views: &Views) -> bool {
+        self.halt_reasons(views, self.report.borrow().checkpoint.as_ref()) != (None, None)
+    }
+
+    /// Why the partition is stopped, and why it is paused. Records the time if it is either.
+    fn halt_reasons(&self, views: &Views, checkpoint: Option<&Checkpoint>) -> (Option<String>, Option<String>) {
+        let (image, view) = (views.node.image(), &self.view);
+        let stopped = checkpoint.and_then(|it| it.stop_reason(view.resume_setting(&image)));
+        let stopped = view.source(&image).err().or(stopped.map(str::to_owned));
+        let awaited = checkpoint.and_then(|it| it.awaited_schemas.first()).map(|it| {
+            format!(
+                "{}-{} at offset {}: schema {} is not registered; register it, or skip its records with \
+                 `weir view resume {} --accept-loss`",
+                view.mapper.definition().source,
+                it.partition,
+                it.offset,
+                it.id,
+                view.name
+            )
+        });
+        let paused = awaited.or_else(|| self.stall.lock().pause_reason(Instant::now()));
+        if stopped.is_some() || paused.is_some() {
+            *self.halted_ms.lock() = Some(views.now_ms());
+        }
+        (stopped, paused)
     }
 
     /// Called while no progress is expected: the replica follows, or the view is stopped.
@@ -113,6 +154,7 @@ pub(super) async fn run(views: Arc<Views>, replica: Arc<Replica>) {
         if let Err(problem) = result.unwrap_or_else(|_| Err("internal error: see the broker's log".to_owned())) {
             tracing::debug!(target: LOG_TARGET, partition = %replica.partition, problem, "the view cannot continue; will retry");
             replica.stall.lock().record_failure(problem, Instant::now());
+            replica.note_halt(&views);
             if failed_at
                 .replace(Instant::now())
                 .is_some_and(|at| at.elapsed() < 10 * RETRY_BACKOFF)
@@ -165,6 +207,7 @@ impl Task {
         let Some(epoch) = partition.established_epoch() else {
             if partition.leader_epoch().is_none() {
                 self.replica.reset_stall();
+                *self.replica.halted_ms.lock() = None;
             }
             return Ok(());
         };

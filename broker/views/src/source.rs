@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::task::{Poll, Wake, Waker};
-use std::time::Duration;
 
 use model::SkipReason;
 use node::metadata::decide::says_table;
@@ -16,7 +15,7 @@ use storage::txn_index::AbortedSet;
 use tables::{Layout, VIEW_OWNER_SETTINGS};
 use tokio::sync::Notify;
 use tokio::task::block_in_place;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use weir_view::{Loss, MappedBatch, Position, STATE_HEADER, Share, ShareBuilder, SourceBounds, SourceRecord};
 
 use super::registered::SchemaReader;
@@ -29,8 +28,6 @@ const PULL_BYTES_PER_PARTITION: usize = 512 << 10;
 const MAX_CHANGE_BYTES_PER_PARTITION: usize = 4 * PULL_BYTES_PER_PARTITION;
 /// After this many bytes of log and changes, the remaining partitions wait for the next pull.
 const PULL_BYTES: usize = 4 << 20;
-/// The delay of a pull that has nothing to return until a schema is registered.
-const SCHEMA_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Fixed memory overhead of a cache entry.
 const ENTRY_OVERHEAD: usize = 256;
 
@@ -61,18 +58,12 @@ impl Views {
             return vec![Err(reason); positions.len()];
         }
         let mapper = self.mappers.acquire().await;
-        let (mut budget, mut awaits_schema) = (PULL_BYTES, false);
+        let mut budget = PULL_BYTES;
         let read = |(source, (index, from)): (Result<_, String>, &(i32, Position))| {
             let (partition, visible, bounds): (Arc<Partition>, _, SourceBounds) = source?;
             let mut share = ShareBuilder::new(*index, *from, bounds, view_partition, MAX_CHANGE_BYTES_PER_PARTITION);
             if budget > 0 {
-                let schemas = SchemaReader::new(self, view, *index, bounds.last_stable);
-                let bytes = match self.read_and_map(view, &partition, visible, &schemas, &mut share) {
-                    // The share ends before the batch that needs the schema.
-                    Err(_) if schemas.is_waiting() => 0,
-                    bytes => bytes?,
-                };
-                awaits_schema |= schemas.is_waiting();
+                let bytes = self.read_and_map(view, &partition, visible, &SchemaReader::new(self, view), &mut share)?;
                 budget = budget.saturating_sub(bytes + share.bytes());
             }
             Ok(share.finish())
@@ -80,17 +71,17 @@ impl Views {
         let shares = block_in_place(|| sources.into_iter().zip(positions).map(read).collect());
         drop(mapper);
         self.update_columns(view).await;
-        if awaits_schema && budget == PULL_BYTES {
-            sleep(SCHEMA_RETRY_INTERVAL).await;
-        }
         shares
     }
 
-    /// The last stable offset, read linearizably.
+    /// The end of what the source's readers see, read linearizably. A table shows writes past an open transaction.
     pub(super) async fn source_end(&self, view: &View, index: i32) -> Result<i64, String> {
         let partition = self.source_if_leader(view, index)?;
         await_read_index(&partition).await?;
-        Ok(Visible::of(partition.reader()).stable.offset)
+        let visible = Visible::of(partition.reader());
+        let is_table = says_table(self.node.image().overrides(ResourceType::Topic, &partition.topic));
+        let end = if is_table { visible.committed } else { visible.stable };
+        Ok(end.offset)
     }
 
     /// Authorizes the view's owner as a consumer. Views from earlier releases have no owner and always pass.
@@ -202,7 +193,7 @@ impl Views {
         let _one_reader = self.cache.lock_source(view.id, partition.id.partition);
         while let Some(from) = share
             .wanted()
-            .filter(|_| !rest.is_empty() && share.bytes() < PULL_BYTES_PER_PARTITION)
+            .filter(|_| !rest.is_empty() && share.bytes() < PULL_BYTES_PER_PARTITION && !schemas.has_unknown_schema())
         {
             let corrupt = |problem: &dyn std::fmt::Display| format!("corrupt batch at offset {from}: {problem}");
             let header = BatchHeader::parse(rest).map_err(|it| corrupt(&it))?;
@@ -246,7 +237,11 @@ impl Views {
         if !view.mapper.definition().is_aggregate() {
             mapped.reserve(records.len() + records.len() / 4);
         }
-        let table = self.aggregated_table(view, partition);
+        let (image, spec) = (self.node.image(), view.mapper.spec());
+        let is_table = says_table(image.overrides(ResourceType::Topic, &partition.topic));
+        // Other views read every record, and so can recover misplaced keys.
+        let aggregates_table = is_table && spec.is_upsert && spec.definition.is_aggregate();
+        let table = aggregates_table.then(|| Layout::of(&image, &partition.topic));
         for record in KeyedRecords::new(header, &records) {
             let record = record.map_err(corrupt)?;
             if record.has_value && record.value.is_none() {
@@ -274,23 +269,21 @@ impl Views {
                 Some((table, key)) if !table.keys.fits(key) => {
                     mapper.skip(&record, SkipReason::InvalidKey, &mut mapped)
                 }
+                _ if is_table => mapper
+                    .map_from_table(&record, &decode, &mut mapped)
+                    .map_err(|it| it.to_string())?,
                 _ => mapper.map(&record, &decode, &mut mapped).map_err(|it| it.to_string())?,
             }
         }
         let (bytes, mapped) = (ENTRY_OVERHEAD + mapped.bytes(), Arc::new(mapped));
         // With a single view partition, a batch is read again only if a pull stopped in the middle of it.
-        if view.readable_until_ms.len() > 1 || bytes > MAX_CHANGE_BYTES_PER_PARTITION - PULL_BYTES_PER_PARTITION {
+        let is_read_again =
+            view.readable_until_ms.len() > 1 || bytes > MAX_CHANGE_BYTES_PER_PARTITION - PULL_BYTES_PER_PARTITION;
+        if is_read_again && !schemas.has_unknown_schema() {
             let now_ms = self.node.clock().monotonic_ms();
             self.cache.insert(key, mapped.clone(), bytes, now_ms);
         }
         Ok(mapped)
-    }
-
-    /// The layout of the table whose rows a view aggregates. Other views read every record, and so can recover misplaced keys.
-    fn aggregated_table(&self, view: &View, source: &Partition) -> Option<Layout> {
-        let (image, spec) = (self.node.image(), view.mapper.spec());
-        let is_table = says_table(image.overrides(ResourceType::Topic, &source.topic));
-        (is_table && spec.is_upsert && spec.definition.is_aggregate()).then(|| Layout::of(&image, &source.topic))
     }
 }
 

@@ -188,7 +188,7 @@ class Workload(Cluster):
         self.weir("topic create users -p 6 -c cleanup.policy=compact")
         self.weir("produce users -K :", "".join(f'k{n}:{{"n":{n}}}\n' for n in range(ROWS)) + "bad:not JSON\n")
         self.weir("topic alter users --set kv.enable=true --yes")
-        self.weir("view create latest --from users --format json")
+        self.weir("view create latest --from users --format json --on-error skip")
         self.weir("view wait latest")
         # No record of `strict` is JSON, so this view stops at once.
         self.weir("view create halted --from strict --format json --on-error stop -p 1")

@@ -6,8 +6,8 @@
 //! change    kind u8 | offset i64 | epoch i32 | timestamp i64 | length u32 | key | length u32 | value
 //! ```
 //!
-//! If the view keeps entries, the value of a put or a truncate begins with an origin and the types from the
-//! record's schema, and the row is not filtered yet.
+//! The value of a truncate, of a partial put, and of any put if the view keeps entries, begins with an origin and the types
+//! from the record's schema, and the row is not filtered yet.
 
 use bytes::{Buf, BufMut, Bytes, TryGetError};
 
@@ -40,12 +40,16 @@ pub enum ChangeKind {
     Delete = 2,
     /// The value is an event for the key's group.
     Add = 3,
-    /// The source record is invalid, so the row with its key is deleted. The value is the error message.
+    /// The source record is invalid, and has removed its key's row from the source table. The value is the error message.
     InvalidRow = 4,
-    /// The source record is invalid and maps to no row. The value is the error message.
+    /// The source record is invalid, and changes nothing if it is skipped. The value is the error message.
     Invalid = 5,
     /// The source table was truncated.
     Truncate = 6,
+    /// The view's definition does not fit its source, so it stops even if it skips invalid records. The value is the reason.
+    Incompatible = 7,
+    /// The record's schema is not registered yet. The value is its id, an i32.
+    UnknownSchema = 8,
 }
 
 /// Bytes from the network or from a view's log that cannot be decoded.
@@ -84,9 +88,20 @@ impl<'a> Change<'a> {
     /// Decodes one change and advances `bytes` past it.
     #[inline]
     pub(crate) fn decode(bytes: &mut &'a [u8]) -> Result<Self, FormatError> {
-        use ChangeKind::{Add, Delete, Invalid, InvalidRow, Put, PutPartial, Truncate};
+        use ChangeKind::{Add, Delete, Incompatible, Invalid, InvalidRow, Put, PutPartial, Truncate, UnknownSchema};
         let code = bytes.try_get_u8()?;
-        let mut kinds = [Put, PutPartial, Delete, Add, InvalidRow, Invalid, Truncate].into_iter();
+        let mut kinds = [
+            Put,
+            PutPartial,
+            Delete,
+            Add,
+            InvalidRow,
+            Invalid,
+            Truncate,
+            Incompatible,
+            UnknownSchema,
+        ]
+        .into_iter();
         let kind = kinds.find(|kind| *kind as u8 == code);
         Ok(Change {
             kind: kind.ok_or_else(|| FormatError(format!("unknown kind of change {code}")))?,

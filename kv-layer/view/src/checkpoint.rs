@@ -3,13 +3,15 @@
 use serde::{Deserialize, Serialize};
 
 use crate::FormatError;
-use crate::entry::Origin;
+use crate::origin::{MAX_CLOCK_ERROR_MS, Origin};
 
 /// The key of a checkpoint's tombstone. No row can have it.
 pub const CHECKPOINT_KEY: &[u8] = b"__weir_checkpoint";
 const VERSION: u32 = 1;
 /// How many of the latest skipped records are listed.
 pub(crate) const MAX_RECENT_SKIPS: usize = 5;
+/// Beyond this many tables, truncates are forgotten once no earlier row can arrive.
+const KEPT_TRUNCATIONS: usize = 64;
 
 /// The progress and counters of one view partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,16 +42,39 @@ pub struct Checkpoint {
     /// Set while the partition is stopped.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stop: Option<Stop>,
+    /// The records at which source partitions wait, at most one each.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub awaited_schemas: Vec<AwaitedSchema>,
     /// The last value of `weir.view.resume` that was handled.
     pub(crate) resumed: i64,
     /// Set after a resume: missing source records are skipped until the view has caught up.
     pub(crate) accepts_loss: bool,
-    /// The source partition and offset of the record that stopped the view before the last resume.
+    /// Set after a resume: the source partitions and offsets of the records that stopped the view, until it has passed them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) accepted_records: Vec<(i32, i64)>,
+    /// Set after a resume: records with these unknown schemas are skipped until the view has caught up.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) accepted_schemas: Vec<i32>,
+    /// The latest truncate that names no table.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) accepted: Option<(i32, i64)>,
-    /// The latest truncate. Rows that precede it are dropped, also if a lagging source partition delivers them later.
+    truncation: Option<Origin>,
+    /// The latest truncate of each table.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    table_truncations: Vec<Origin>,
+    /// The table of the first event that named one.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) truncation: Option<Origin>,
+    first_table: Option<u64>,
+    /// Whether the source has the events of several tables.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_routed: bool,
+}
+
+/// A source record whose schema is not registered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AwaitedSchema {
+    pub partition: i32,
+    pub offset: i64,
+    pub id: i32,
 }
 
 /// The next offset to read in a source partition, and the leader epoch of the last batch read (-1 if unknown).
@@ -124,6 +149,44 @@ impl Checkpoint {
     pub fn stop_reason(&self, resume: i64) -> Option<&str> {
         let stop = self.stop.as_ref().filter(|_| resume <= self.resumed);
         stop.map(|stop| stop.reason.as_str())
+    }
+
+    /// The latest truncates. Rows that precede one are dropped, also if a lagging source partition delivers them later.
+    pub(crate) fn truncations(&self) -> impl Iterator<Item = Origin> {
+        self.truncation.iter().chain(&self.table_truncations).copied()
+    }
+
+    pub(crate) fn is_truncated(&self, row: Origin) -> bool {
+        self.truncations().any(|truncate| row.is_removed_by(truncate))
+    }
+
+    /// Records a truncate, and returns the latest one of its table.
+    pub(crate) fn add_truncation(&mut self, truncate: Origin) -> Origin {
+        let is_later = |it: &Origin| it.table == truncate.table && truncate.precedes(*it);
+        if let Some(later) = self.truncations().find(is_later) {
+            return later;
+        }
+        if truncate.table.is_none() {
+            return *self.truncation.insert(truncate);
+        }
+        let is_full = self.table_truncations.len() >= KEPT_TRUNCATIONS;
+        let is_settled = |it: &Origin| it.sent_ms.unwrap_or(it.time_ms) < self.caught_up_ms - MAX_CLOCK_ERROR_MS;
+        self.table_truncations
+            .retain(|it| it.table != truncate.table && !(is_full && is_settled(it)));
+        self.table_truncations.push(truncate);
+        truncate
+    }
+
+    pub(crate) fn note_table(&mut self, origin: Origin) {
+        if let Some(table) = origin.table {
+            self.is_routed |= *self.first_table.get_or_insert(table) != table;
+        }
+    }
+
+    /// An estimate of the encoded size, with room for what one batch usually adds.
+    pub(crate) fn estimated_bytes(&self) -> usize {
+        let lists = self.awaited_schemas.len() + self.accepted_records.len() + self.accepted_schemas.len();
+        1024 + 32 * self.positions.len() + 64 * lists + 160 * self.table_truncations.len()
     }
 
     pub(crate) fn has_expired(&self, window_end_ms: Option<i64>) -> bool {

@@ -13,11 +13,11 @@ use model::columns::bigdecimal::ToPrimitive;
 use model::columns::{ColumnType, Columns, Datum, Scalar, parse_decimal};
 
 use crate::mapper::SchemaDecoder;
-use crate::unwrap::{DELETED_FIELD, Unwrap, UnwrapError, Unwrapper};
+use crate::unwrap::{CHANGE_MARKS, DELETED_FIELD, Unwrap, UnwrapError, Unwrapper};
 use crate::{DecodeError, Definition, Envelope, Format, SourceRecord};
 
 /// A numeric event time has the unit in which it is within this many seconds after 1970: from 1973 to 5138.
-pub(crate) const PLAUSIBLE_SECONDS: std::ops::Range<i128> = 100_000_000..100_000_000_000;
+const PLAUSIBLE_SECONDS: std::ops::Range<i128> = 100_000_000..100_000_000_000;
 
 /// What a record means for its key.
 #[derive(Debug, PartialEq)]
@@ -40,6 +40,9 @@ pub(crate) enum SourceEvent<'r> {
 pub(crate) struct SourcePosition {
     pub(crate) log: Option<u64>,
     pub(crate) time_ms: Option<i64>,
+    pub(crate) table: Option<u64>,
+    /// When the connector processed the change.
+    pub(crate) sent_ms: Option<i64>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -56,6 +59,8 @@ pub(crate) struct Decoder {
     version: u32,
     format: Format,
     has_envelope: bool,
+    /// Whether the definition filters or groups by a mark of flattened change events, and so treats them as plain data.
+    pub(crate) reads_marks: bool,
     unwrapper: Unwrapper,
 }
 
@@ -66,10 +71,11 @@ impl Decoder {
             Envelope::Debezium => Unwrap::Debezium,
         });
         let mut unwrapper = Unwrapper::new(envelope, definition.version);
-        // A view that filters or groups by the mark treats it as data.
-        let mut clauses = definition.condition.iter().chain(&definition.group_by);
-        unwrapper.applies_deleted_field &= !clauses.any(|it| it.contains(DELETED_FIELD));
+        let clauses = definition.condition.iter().chain(&definition.group_by);
+        let names = |mark: &str| clauses.clone().any(|it| it.contains(mark));
+        unwrapper.applies_deleted_field &= !names(DELETED_FIELD);
         Decoder {
+            reads_marks: CHANGE_MARKS.into_iter().any(names),
             version: definition.version,
             format: definition.format,
             has_envelope: envelope.is_some(),
@@ -143,14 +149,13 @@ impl Decoder {
             _ => None,
         };
         time.ok_or_else(|| {
-            let unit = if self.version < 2 {
-                "milliseconds"
-            } else {
-                "seconds, ms, µs or ns"
-            };
-            invalid(&format!(
-                "the event time must be {unit} since 1970, or a time such as 2026-01-31T08:00:00Z"
-            ))
+            invalid(match self.version {
+                ..2 => "the event time must be milliseconds since 1970, or a time such as 2026-01-31T08:00:00Z",
+                _ => {
+                    "the event time must be a time such as 2026-01-31T08:00:00Z, or a number since 1970; before 1973, \
+                     declare its unit, as in --columns 'FIELD timestamptz(3)'"
+                }
+            })
         })
     }
 
@@ -160,7 +165,7 @@ impl Decoder {
     }
 }
 
-/// The unit is the declared one, or else the one that gives a plausible time, or else milliseconds.
+/// The unit is the declared one, or else the one that gives a plausible time. Zero needs none.
 fn time_of_number(number: &str, ty: Option<ColumnType>) -> Option<Timestamp> {
     if let Some(scalar @ (Scalar::Date | Scalar::Timestamp(Some(_)) | Scalar::TimestampTz(Some(_)))) =
         ty.map(|it| it.scalar)
@@ -174,7 +179,7 @@ fn time_of_number(number: &str, ty: Option<ColumnType>) -> Option<Timestamp> {
     };
     let mut candidates = [0, 3, 6, 9].into_iter().map(|digits| thousandths / 10_i128.pow(digits));
     let ms = candidates.find(|ms| PLAUSIBLE_SECONDS.contains(&(ms / 1000)));
-    Timestamp::from_millisecond(ms.unwrap_or(thousandths / 1000).try_into().ok()?).ok()
+    Timestamp::from_millisecond(ms.or((thousandths == 0).then_some(0))?.try_into().ok()?).ok()
 }
 
 fn instant(datum: Datum<'_>) -> Option<Timestamp> {

@@ -91,10 +91,10 @@ pub enum Envelope {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OnError {
-    /// Count the record, delete the row with its key, and continue.
-    #[default]
+    /// Count the record, and continue without it.
     Skip,
-    /// Stop the view.
+    /// Stop the view at the record.
+    #[default]
     Stop,
 }
 

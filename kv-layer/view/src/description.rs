@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Checkpoint, Definition, Skip};
+use crate::{AwaitedSchema, Checkpoint, Definition, Skip};
 
 /// The state of a view or one of its partitions, in order of severity. A view has the most severe state of its
 /// partitions.
@@ -55,6 +55,9 @@ pub struct Description {
     pub unfilled: u64,
     /// The latest invalid records of each view partition.
     pub recent_skips: Vec<Skip>,
+    /// The records at which the view waits for a schema.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub awaited_schemas: Vec<AwaitedSchema>,
     /// The last stable offset of each source partition, if all their leaders can be reached.
     pub source_ends: Option<Vec<i64>>,
     pub definition: Definition,
@@ -138,7 +141,11 @@ impl Description {
         let checkpoints = || statuses.iter().flatten().filter_map(|p| p.checkpoint.as_ref());
         let mut recent_skips: Vec<_> = checkpoints().flat_map(|p| p.recent_skips.clone()).collect();
         recent_skips.sort_by_key(|p| (p.partition, p.offset));
+        let mut awaited_schemas: Vec<_> = checkpoints().flat_map(|p| p.awaited_schemas.clone()).collect();
+        awaited_schemas.sort_by_key(|p| (p.partition, p.offset));
+        awaited_schemas.dedup();
         Description {
+            awaited_schemas,
             name: name.to_owned(),
             source: definition.source.clone(),
             state: worst.map_or(ViewState::Unavailable, |p| p.state),

@@ -2,20 +2,16 @@
 //!
 //! ```text
 //! entry   stamp | origin | member, if the row contributes to this partition under another key
-//! origin  optional log position | int time | int source partition | int offset
 //! member  bytes view key | optional window end | bytes input...
 //! claim   timestamp | source partition | offset | row length | source key; numbers are i64 with the sign bit flipped
 //! ```
 
 use bytes::Buf;
-use serde::{Deserialize, Serialize};
 
 use crate::FormatError;
+use crate::origin::Origin;
 use crate::stamp::{STAMP_BYTES, Stamp};
-use crate::varint::{get_bytes, get_int, get_optional, put_bytes, put_int, put_optional};
-
-/// Events that are further apart are ordered by time, because log positions start again if a database is replaced.
-const MAX_CLOCK_ERROR_MS: u64 = 600_000;
+use crate::varint::{get_bytes, get_optional, put_bytes, put_optional};
 
 /// The state of one source key that has a row.
 #[derive(Debug, Clone, Copy)]
@@ -23,17 +19,6 @@ pub(crate) struct Entry<'a> {
     pub(crate) stamp: Stamp,
     pub(crate) origin: Origin,
     pub(crate) member: Option<Member<'a>>,
-}
-
-/// When an event happened. A truncate has no key and goes to any one partition, so offsets cannot order it.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Origin {
-    /// The position in the database's log. A truncate locks its table, so no transaction on it spans that position.
-    pub(crate) log: Option<u64>,
-    /// The database's time, or else the record's timestamp.
-    pub(crate) time_ms: i64,
-    pub(crate) partition: i32,
-    pub(crate) offset: i64,
 }
 
 /// What a source row contributes to a row of the view.
@@ -79,33 +64,6 @@ impl<'a> Entry<'a> {
             stamp,
             origin: Origin::decode(&mut rest)?,
             member: (!rest.is_empty()).then(|| Member::decode(rest)).transpose()?,
-        })
-    }
-}
-
-impl Origin {
-    pub(crate) fn precedes(self, other: Origin) -> bool {
-        let by_time = |it: Origin| (it.time_ms, it.partition, it.offset);
-        match self.log.zip(other.log).filter(|(one, other)| one != other) {
-            Some((one, two)) if self.time_ms.abs_diff(other.time_ms) <= MAX_CLOCK_ERROR_MS => one < two,
-            None if self.partition == other.partition => self.offset < other.offset,
-            _ => by_time(self) < by_time(other),
-        }
-    }
-
-    pub(crate) fn encode(self, out: &mut Vec<u8>) {
-        put_optional(out, self.log);
-        put_int(out, self.time_ms);
-        put_int(out, self.partition);
-        put_int(out, self.offset);
-    }
-
-    pub(crate) fn decode(bytes: &mut &[u8]) -> Result<Self, FormatError> {
-        Ok(Origin {
-            log: get_optional(bytes)?,
-            time_ms: get_int(bytes)?,
-            partition: get_int(bytes)?,
-            offset: get_int(bytes)?,
         })
     }
 }

@@ -18,8 +18,10 @@ mod definition;
 mod description;
 mod entry;
 mod mapper;
+mod origin;
 mod packed_map;
 mod progress;
+mod pseudonym;
 mod ranks;
 mod sample;
 mod share;
@@ -36,7 +38,7 @@ mod varint;
 mod writer;
 
 pub use change::{Change, ChangeKind, FormatError, decode_shares, encode_shares};
-pub use checkpoint::{CHECKPOINT_KEY, Checkpoint, Position, Skip, Stop};
+pub use checkpoint::{AwaitedSchema, CHECKPOINT_KEY, Checkpoint, Position, Skip, Stop};
 #[doc(hidden)]
 pub use declaration::{DERIVED_COLUMNS_SETTING, Declaration, PRECONDITION_FAILED, PRECONDITION_PREFIX};
 pub use definition::{Definition, DefinitionError, Envelope, Format, OnError, RESUME_SETTING, SETTING};

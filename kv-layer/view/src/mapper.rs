@@ -11,7 +11,9 @@ use model::{FieldPath, KeyFormat, KeyPartitioner, Picker, SkipReason};
 
 use crate::decoder::{Decoder, SourceEvent, SourceKey, SourcePosition};
 use crate::definition::{Measure, column_name, parse_fields};
-use crate::entry::Origin;
+use crate::origin::Origin;
+use crate::pseudonym::Pseudonyms;
+use crate::unwrap::{is_flattened_change, is_marked_deleted};
 use crate::varint::put_bytes;
 use crate::{
     CHECKPOINT_KEY, Change, ChangeKind, Definition, DefinitionError, Envelope, Format, MappedBatch, STATE_KEY_PREFIX,
@@ -22,6 +24,8 @@ use types::{RowTypes, TypeCache};
 
 /// Skip reasons are truncated to this length, because checkpoints store several of them.
 const MAX_REASON_BYTES: usize = 200;
+const NEEDS_UPSERT: &str = "the record is a change event, so the view would count a row once for each of its versions: \
+                            create the view again with --upsert";
 /// The key of the only row of an aggregate without groups and windows.
 pub(crate) const GLOBAL_GROUP_KEY: &str = "all";
 
@@ -34,8 +38,10 @@ pub struct Mapper {
     pub(crate) keeps_entries: bool,
     /// Whether an entry needs its row: to show it, or to fill the placeholders of the next one.
     pub(crate) keeps_rows: bool,
+    /// Set if the view's log would otherwise name the keys that its condition excludes.
+    pub(crate) pseudonyms: Option<Pseudonyms>,
     /// The top-level fields that the definition names.
-    used_fields: Vec<String>,
+    pub(crate) used_fields: Vec<String>,
     keys: KeyFormat,
     partitions: i32,
     pub(crate) types: TypeCache,
@@ -70,6 +76,8 @@ pub enum DecodeError {
     Invalid(String),
     /// The registry is unavailable.
     Unavailable(String),
+    /// No schema has this id yet.
+    UnknownSchema(i32),
 }
 
 /// Why a view cannot continue at the moment. Nothing is skipped.
@@ -93,6 +101,14 @@ fn invalid(reason: impl Into<String>) -> DecodeError {
 
 fn invalid_json<E>(_: E) -> DecodeError {
     invalid("the value is not a valid JSON object")
+}
+
+/// The message of the filter's error can quote the row.
+fn filter_error(row: &[u8]) -> DecodeError {
+    match model::json::is_object(row) {
+        true => invalid("a field has a type that --where cannot compare: declare its type with --columns"),
+        false => invalid_json(()),
+    }
 }
 
 fn shortened(mut reason: String) -> String {
@@ -121,7 +137,9 @@ impl Mapper {
         let used = picked.clone().chain(condition.iter().flat_map(|it| it.fields()));
         let used: BTreeSet<_> = used.filter_map(|field| field.names().first().cloned()).collect();
         let can_truncate = spec.is_upsert && definition.unwrap == Some(Envelope::Debezium);
+        let hides_keys = condition.is_some() && !definition.is_aggregate() && !spec.has_state_records();
         Ok(Mapper {
+            pseudonyms: hides_keys.then(|| Pseudonyms::new(&definition.source_id)),
             used_fields: Vec::from_iter(used),
             picker: Picker::new(picked),
             types: TypeCache::new(condition, spec.columns.clone().unwrap_or_default()),
@@ -163,24 +181,49 @@ impl Mapper {
         decode: SchemaDecoder<'_>,
         batch: &mut MappedBatch,
     ) -> Result<(), Paused> {
-        let (kind, key, value) = match self.record_to_change(record, decode) {
-            Ok(Some(effect)) => effect,
-            Ok(None) => return Ok(()),
-            Err(DecodeError::Unavailable(reason)) => return Err(Paused(reason)),
-            Err(DecodeError::Invalid(reason)) => {
-                let reason = shortened(reason);
-                match self.is_by_source_key().then(|| self.record_key(record, decode)) {
-                    Some(Ok(key)) => (ChangeKind::InvalidRow, key, reason.into_bytes().into()),
-                    Some(Err(DecodeError::Unavailable(reason))) => return Err(Paused(reason)),
-                    _ => (ChangeKind::Invalid, EMPTY, reason.into_bytes().into()),
+        self.map_record(record, decode, false, batch)
+    }
+
+    /// Like [`Self::map`], if the source is a table. There, an undecodable value removes its key's row, and `__deleted` is data.
+    pub fn map_from_table(
+        &self,
+        record: &SourceRecord<'_>,
+        decode: SchemaDecoder<'_>,
+        batch: &mut MappedBatch,
+    ) -> Result<(), Paused> {
+        self.map_record(record, decode, true, batch)
+    }
+
+    fn map_record(
+        &self,
+        record: &SourceRecord<'_>,
+        decode: SchemaDecoder<'_>,
+        is_table: bool,
+        batch: &mut MappedBatch,
+    ) -> Result<(), Paused> {
+        let message = |reason: String| KeyOrValue::from(shortened(reason).into_bytes());
+        let change = match self.record_to_change(record, decode, is_table) {
+            Err(DecodeError::Invalid(reason)) if is_table && self.is_by_source_key() => {
+                match self.record_key(record, decode) {
+                    Ok(key) => Ok(Some((ChangeKind::InvalidRow, key, message(reason)))),
+                    Err(DecodeError::Invalid(_)) => Err(DecodeError::Invalid(reason)),
+                    Err(other) => Err(other),
                 }
             }
+            change => change,
         };
-        self.push(record, (kind, key, value), batch);
+        let change = match change {
+            Ok(Some(change)) => change,
+            Ok(None) => return Ok(()),
+            Err(DecodeError::Unavailable(reason)) => return Err(Paused(reason)),
+            Err(DecodeError::Invalid(reason)) => (ChangeKind::Invalid, EMPTY, message(reason)),
+            Err(DecodeError::UnknownSchema(id)) => (ChangeKind::UnknownSchema, EMPTY, id.to_be_bytes().to_vec().into()),
+        };
+        self.push(record, change, batch);
         Ok(())
     }
 
-    /// Counts a record whose key its table skips. It leaves alone the row that this key may have in another partition.
+    /// Reports a record whose key its table skips. It leaves alone the row that this key may have in another partition.
     #[doc(hidden)]
     pub fn skip(&self, record: &SourceRecord<'_>, reason: SkipReason, batch: &mut MappedBatch) {
         if record.value.is_some() && !record.key.is_some_and(crate::is_reserved_key) {
@@ -191,9 +234,10 @@ impl Mapper {
 
     fn push(&self, record: &SourceRecord<'_>, (kind, key, value): MappedChange<'_>, batch: &mut MappedBatch) {
         let target = match kind {
-            ChangeKind::Truncate => Target::All,
-            // Send it to one partition only, so that it is counted once.
-            ChangeKind::Invalid => Target::One(0),
+            // The record may belong to any partition, so none may pass it.
+            ChangeKind::Truncate | ChangeKind::Invalid | ChangeKind::Incompatible | ChangeKind::UnknownSchema => {
+                Target::All
+            }
             // Any partition may have the row that this one replaces.
             _ if self.spec.retracts() => Target::All,
             _ => Target::One(self.partition(&key)),
@@ -210,10 +254,10 @@ impl Mapper {
     }
 
     /// Whether a row meets the condition. Fails unless it is a JSON object.
-    pub(crate) fn passes_filter(&self, row: &[u8], types: &RowTypes) -> model::Result<bool> {
+    fn passes_filter(&self, row: &[u8], types: &RowTypes) -> Result<bool, DecodeError> {
         match &types.filter {
-            Some(filter) => filter.holds(row),
-            None => self.picker.pick(row).map(|_| true),
+            Some(filter) => filter.holds(row).map_err(|_| filter_error(row)),
+            None => self.picker.pick(row).map(|_| true).map_err(invalid_json),
         }
     }
 
@@ -234,6 +278,7 @@ impl Mapper {
         &self,
         record: &SourceRecord<'r>,
         decode: SchemaDecoder<'_>,
+        is_table: bool,
     ) -> Result<Option<MappedChange<'r>>, DecodeError> {
         let keyed = |kind, value| Ok(Some((kind, self.record_key(record, decode)?, value)));
         // The checkpoints and state records of a source that is a view, or a copy of one.
@@ -250,7 +295,7 @@ impl Mapper {
                 columns,
             } => (json, has_unavailable, position, columns),
             SourceEvent::Delete if self.is_by_source_key() => return keyed(ChangeKind::Delete, EMPTY),
-            SourceEvent::Delete => return Err(invalid("the record has no value")),
+            SourceEvent::Delete => return Err(invalid("the record is a delete, which needs a view with --upsert")),
             SourceEvent::Truncate(position) => {
                 return Ok(Some((
                     ChangeKind::Truncate,
@@ -260,6 +305,18 @@ impl Mapper {
             }
             SourceEvent::Ignore => return Ok(None),
         };
+        let may_be_flattened = self.definition().version >= 2 && !self.decoder.reads_marks && !is_table;
+        if may_be_flattened && !self.uses_source_key() {
+            match self.spec.is_upsert {
+                false if has_unavailable || is_flattened_change(&row) => {
+                    return Ok(Some((ChangeKind::Incompatible, EMPTY, NEEDS_UPSERT.as_bytes().into())));
+                }
+                true if self.definition().unwrap.is_none() && is_marked_deleted(&row) => {
+                    return keyed(ChangeKind::Delete, EMPTY);
+                }
+                _ => {}
+            }
+        }
         let schema = self.types.describe(columns.as_deref(), &self.used_fields);
         let types = || {
             self.types
@@ -282,14 +339,16 @@ impl Mapper {
             (true, false) => return keyed(put, with_origin(record, position, &schema, &row)),
             (false, true) => return self.addition(record.timestamp, &row, &*types()?),
             _ if self.definition().format == Format::Bytes => return keyed(put, row),
-            _ if has_unavailable && self.uses_source_key() => return keyed(put, row),
+            _ if has_unavailable && self.uses_source_key() => {
+                return keyed(put, with_origin(record, position, &schema, &row));
+            }
             _ => {}
         }
         let key = match self.uses_source_key() {
             true => self.record_key(record, decode),
             false => self.key_from_fields(&row),
         };
-        match (self.passes_filter(&row, &*types()?).map_err(invalid_json)?, key) {
+        match (self.passes_filter(&row, &*types()?)?, key) {
             (true, key) => Ok(Some((ChangeKind::Put, key?, row))),
             // A record that is filtered out need not have a key.
             (false, Err(DecodeError::Invalid(_))) => Ok(None),
@@ -343,6 +402,8 @@ fn with_origin(record: &SourceRecord<'_>, position: SourcePosition, schema: &str
         time_ms: position.time_ms.unwrap_or(record.timestamp),
         partition: 0,
         offset: record.offset,
+        table: position.table,
+        sent_ms: position.time_ms.map(|_| position.sent_ms.unwrap_or(record.timestamp)),
     };
     let mut value = Vec::with_capacity(size_of::<Origin>() + schema.len() + row.len());
     origin.encode(&mut value);

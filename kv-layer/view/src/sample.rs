@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use model::columns::Columns;
-use model::{FieldPath, Found, KeyFormat, Picker, json};
+use model::{FieldPath, KeyFormat, json};
 
-use crate::decoder::{Decoder, PLAUSIBLE_SECONDS, SourceEvent};
+use crate::decoder::{Decoder, SourceEvent};
 use crate::mapper::SchemaDecoder;
-use crate::unwrap::{DELETED_FIELD, split_envelope};
+use crate::unwrap::{is_flattened_change, split_envelope};
 use crate::{
     Checkpoint, Definition, Envelope, FoldContext, Format, MappedBatch, Mapper, OnError, Position, ShareBuilder,
     SourceBounds, SourceRecord, Spec, State, ViewRecord, Writer, is_reserved_key,
@@ -51,27 +51,14 @@ impl Sample<'_> {
         [Envelope::Debezium, Envelope::Connect].into_iter().find(is_common)
     }
 
-    /// Whether a record deletes its key.
-    pub fn has_deletes(&self, definition: &Definition) -> bool {
-        self.events(definition).contains(&SourceEvent::Delete)
-    }
-
-    /// Whether an undeclared event time is a number too small for its unit to be detected.
-    pub fn has_early_event_times(&self, spec: &Spec) -> bool {
-        let field = spec.definition.time_field.as_ref().and_then(|it| it.parse().ok());
-        let declared = |field: &FieldPath| spec.columns.as_ref()?.type_of(field.names().first()?);
-        let picker = Picker::new(field.iter().filter(|it| declared(it).is_none()));
-        let is_early = |found: &Found<'_>| match found {
-            Found::Number(time) => time
-                .to_string()
-                .parse()
-                .is_ok_and(|it: i128| it < PLAUSIBLE_SECONDS.start),
-            _ => false,
+    /// Whether the rows are flattened change events, and the definition does not treat their marks as data.
+    pub fn has_flattened_changes(&self, definition: &Definition) -> bool {
+        let unwrapped = Definition {
+            unwrap: Some(Envelope::Connect),
+            ..definition.clone()
         };
-        self.events(&spec.definition).iter().any(|event| match event {
-            SourceEvent::Row { json, .. } => picker.pick(json).is_ok_and(|found| found.iter().any(is_early)),
-            _ => false,
-        })
+        let is_change = |it: &SourceEvent<'_>| matches!(it, SourceEvent::Row { json, .. } if is_flattened_change(json));
+        !Decoder::new(definition).reads_marks && self.events(&unwrapped).iter().any(is_change)
     }
 
     /// The fields of the definition that no row has, each with the paths that exist where it ends. Empty without rows.
@@ -188,7 +175,8 @@ fn envelope_of(value: &[u8], format: Format) -> Option<Envelope> {
     if has("op") && (has("after") || has("before")) {
         return Some(Envelope::Debezium);
     }
-    (has(DELETED_FIELD) || (format == Format::Json && payload != text)).then_some(Envelope::Connect)
+    (is_flattened_change(payload.as_bytes()) || (format == Format::Json && payload != text))
+        .then_some(Envelope::Connect)
 }
 
 /// If a row lacks a field, returns the paths next to its first missing name. Arrays are not searched.

@@ -14,7 +14,7 @@ pub struct Spec {
     /// Whether a source record replaces the previous one with its key. Debezium's envelope implies it.
     pub is_upsert: bool,
     /// Whether a view with the source's keys stores the rows that its condition excludes, to fill later placeholders.
-    /// It is never implied, because Kafka consumers of the view get these state records.
+    /// It is never implied, because Kafka consumers of the view get these state records, and so need Read on the source.
     pub keeps_filtered_rows: bool,
     /// The declared types of the source's fields. They never change, because they decide which group a record is in.
     pub columns: Option<Columns>,
@@ -90,7 +90,17 @@ impl Spec {
 
     /// Whether a record must be taken back from a group, or from a row with another key, when it is replaced.
     pub fn retracts(&self) -> bool {
-        self.is_upsert && (self.definition.is_aggregate() || !self.definition.key.is_empty())
+        self.is_upsert && self.has_own_keys()
+    }
+
+    /// Whether the view's keys are groups or fields, and not the source's keys.
+    pub fn has_own_keys(&self) -> bool {
+        self.definition.is_aggregate() || !self.definition.key.is_empty()
+    }
+
+    /// Whether the source's records are changes to rows, so that the rows are incomplete without its oldest records.
+    pub fn reads_changes(&self) -> bool {
+        self.is_upsert || (self.definition.unwrap.is_some() && !self.has_own_keys())
     }
 
     /// Whether the view's log has state records, which hold source data that its rows do not show.

@@ -8,6 +8,7 @@ use twox_hash::XxHash3_128;
 
 use crate::entry::Entry;
 use crate::packed_map::PackedMap;
+use crate::pseudonym::Pseudonyms;
 use crate::ranks::Ranks;
 use crate::stamp::Stamp;
 use crate::tally::Tally;
@@ -41,6 +42,8 @@ pub struct ViewRecord<'a> {
 pub struct State {
     row_header: RowHeader,
     keeps_entries: bool,
+    /// Set if the stamps of excluded keys are stored under other names.
+    pseudonyms: Option<Pseudonyms>,
     /// Keeps producers from choosing keys whose hashes collide.
     seed: u64,
     /// Indexed by key hash. Deleted keys keep their stamp, so that an older record cannot recreate the row.
@@ -76,6 +79,12 @@ struct PackedStamp {
     deleted_s: u32,
 }
 
+impl PackedStamp {
+    fn is_row(&self) -> bool {
+        self.deleted_s == u32::MAX
+    }
+}
+
 /// Whether a record of a view's log is a checkpoint or a state record.
 pub fn is_reserved_key(key: &[u8]) -> bool {
     key == CHECKPOINT_KEY || key.starts_with(STATE_KEY_PREFIX)
@@ -95,6 +104,7 @@ impl State {
                 RowHeader::Stamp
             },
             keeps_entries: false,
+            pseudonyms: None,
             seed,
             stamps: vec![HashMap::default(); SHARDS],
             queued_stamps: Vec::new(),
@@ -112,6 +122,7 @@ impl State {
     pub fn for_view(mapper: &Mapper, seed: u64) -> Self {
         let mut state = State::new(mapper.definition().is_aggregate(), seed);
         state.keeps_entries = mapper.keeps_entries;
+        state.pseudonyms = mapper.pseudonyms;
         state.ranks.first_slot = mapper.measures.iter().take_while(|it| !it.is_extreme()).count();
         state.row_header = match state.row_header {
             RowHeader::Stamp if mapper.spec().retracts() => RowHeader::Nothing,
@@ -173,7 +184,7 @@ impl State {
 
     /// Frees the stamps of tombstones that were appended before this time.
     pub fn forget_tombstones(&mut self, before_ms: i64) {
-        let is_kept = |slot: &PackedStamp| slot.deleted_s == u32::MAX || i64::from(slot.deleted_s) * 1000 > before_ms;
+        let is_kept = |slot: &PackedStamp| slot.is_row() || i64::from(slot.deleted_s) * 1000 > before_ms;
         self.flush_stamps();
         self.queued_stamps.shrink_to_fit();
         for shard in &mut self.stamps {
@@ -191,14 +202,27 @@ impl State {
             + self.windows.bytes()
     }
 
+    /// The stamp of a key that has no entry.
     pub(crate) fn stamp(&self, key: &[u8]) -> Option<Stamp> {
-        let hash = self.hash(key);
-        let queued = self.queued_stamps.iter().rfind(|it| it.0 == hash).map(|it| &it.1);
-        let slot = queued.or_else(|| self.stamps[shard_index(hash)].get(&hash))?;
-        Some(Stamp {
+        let unpack = |slot: &PackedStamp| Stamp {
             timestamp: slot.timestamp,
             partition: slot.partition,
-        })
+        };
+        let own = self.packed_stamp(key);
+        let Some(pseudonyms) = self.pseudonyms.filter(|_| !own.is_some_and(PackedStamp::is_row)) else {
+            return own.map(unpack);
+        };
+        let pseudonym = pseudonyms.state_key(key);
+        let start = if self.keeps_entries { STATE_KEY_PREFIX.len() } else { 0 };
+        own.map(unpack).max(self.packed_stamp(&pseudonym[start..]).map(unpack))
+    }
+
+    /// Whether a latest-value view that does not retract has a row with this key.
+    pub(crate) fn shows(&self, key: &[u8]) -> bool {
+        match self.keeps_entries {
+            true => self.entries.get(key).is_some_and(|it| unpack_entry(it).0.is_none()),
+            false => self.packed_stamp(key).is_some_and(PackedStamp::is_row),
+        }
     }
 
     pub(crate) fn entry(&self, source_key: &[u8]) -> Option<Entry<'_>> {
@@ -218,6 +242,12 @@ impl State {
         let horizon = window_key(horizon_ms, &[]);
         let windows = self.windows.ascending(&[]).map(|it| it.0.split_at(size_of::<i64>()));
         windows.take_while(move |(end, _)| **end <= *horizon).map(|it| it.1)
+    }
+
+    fn packed_stamp(&self, key: &[u8]) -> Option<&PackedStamp> {
+        let hash = self.hash(key);
+        let queued = self.queued_stamps.iter().rfind(|it| it.0 == hash).map(|it| &it.1);
+        queued.or_else(|| self.stamps[shard_index(hash)].get(&hash))
     }
 
     fn put_stamp(&mut self, key: &[u8], header: &[u8], deleted_ms: Option<i64>) -> Result<(), FormatError> {

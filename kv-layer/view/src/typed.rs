@@ -24,7 +24,12 @@ enum Class {
 
 /// Numbers of every type are read as unconstrained decimals, so that the source can widen its columns.
 fn read(json: &str, ty: Option<ColumnType>) -> Option<Datum<'_>> {
-    let number = || Scalar::Numeric(None).read(json);
+    let number = || match json {
+        // Debezium's spelling with `decimal.handling.mode=string`.
+        r#""POSITIVE_INFINITY""# => Some(Datum::Float(f64::INFINITY)),
+        r#""NEGATIVE_INFINITY""# => Some(Datum::Float(f64::NEG_INFINITY)),
+        _ => Scalar::Numeric(None).read(json),
+    };
     let declared = match ty.filter(|ty| !ty.is_array).map(|ty| ty.scalar) {
         None | Some(Scalar::Json | Scalar::Jsonb) => None,
         Some(scalar) if scalar.is_number() => number(),

@@ -94,7 +94,7 @@ def _single_broker(sandbox: Sandbox) -> Broker:
     broker.weir("topic alter invalid --set kv.enable=true --yes")
     broker.weir("kv stats invalid")
     broker.weir("produce invalid -K :", "b:not JSON\n", check=False)
-    broker.weir("view create latest --from invalid")
+    broker.weir("view create latest --from invalid --on-error skip")
     broker.weir("view wait latest")
     return broker
 

@@ -35,7 +35,7 @@ def create_view(broker: Broker) -> None:
     broker.weir("produce mixed -K :", 'a:{"n":1}\nb:not JSON\n')
     broker.weir("topic alter mixed --set kv.enable=true --yes")
     broker.weir("kv get mixed a")
-    broker.weir("view create latest --from mixed --format json --index n")
+    broker.weir("view create latest --from mixed --format json --index n --on-error skip")
     broker.weir("view wait latest")
 
 

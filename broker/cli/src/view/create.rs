@@ -11,7 +11,7 @@ use model::columns::{self, Columns};
 use model::{Index, KeyFormat};
 use node::topic_id;
 use serde::Serialize;
-use weir_view::{DERIVED_COLUMNS_SETTING, Declaration, Definition, Envelope, Format, OnError, SETTING, Spec};
+use weir_view::{Declaration, Definition, Envelope, Format, OnError, SETTING, Spec};
 
 use super::parse_duration_ms;
 use super::sample::SourceSample;
@@ -47,7 +47,7 @@ pub(super) struct CreateArgs {
     #[arg(long, value_name = "ENVELOPE", value_parser = ["connect", "debezium"])]
     unwrap: Option<String>,
     /// Each record replaces the previous one with its key, so aggregates and --key retract that one [default: for a compacted
-    /// source, and with --unwrap debezium]
+    /// source, with --unwrap debezium, and if a sample has flattened change events]
     #[arg(long)]
     upsert: bool,
     /// Store the rows that --where excludes, so that they keep values that Debezium does not repeat; implies --upsert
@@ -69,9 +69,9 @@ pub(super) struct CreateArgs {
     /// Secondary index, such as city+age or body:text; may be repeated
     #[arg(long = "index", value_name = "INDEX")]
     indexes: Vec<Index>,
-    /// What an invalid record does: it is counted and deletes its key's row, or it stops the view
-    #[arg(long, value_name = "ACTION", default_value = "skip", value_parser = ["skip", "stop"])]
-    on_error: String,
+    /// What an invalid record does: it stops the view, or it is counted and skipped [default: stop]
+    #[arg(long, value_name = "ACTION", value_parser = ["skip", "stop"])]
+    on_error: Option<String>,
     /// Count records by this field; may be repeated
     #[arg(long, value_name = "FIELD", help_heading = "Aggregates")]
     group_by: Vec<String>,
@@ -152,20 +152,7 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
         requested,
     } = args.plan(&cluster).await?;
     let mut definition = spec.definition.clone();
-    let mut created = cluster.create_topic(&topic, args.dry_run).await;
-    if created.as_ref().is_err_and(needs_upgrade) && !spec.has_state_records() && args.columns.is_none() {
-        warn(
-            "the cluster is not upgraded, so the view gets version 1: it has no column types, and stops at a TRUNCATE",
-        );
-        definition.version = 1;
-        let is_new = |name: &str| [SETTING, columns::SETTING, DERIVED_COLUMNS_SETTING].contains(&name);
-        topic
-            .configs
-            .retain(|(name, _)| !is_new(name) || args.configs.iter().any(|it| it.name == *name));
-        topic.configs.push((SETTING.to_owned(), definition.to_json()));
-        created = cluster.create_topic(&topic, args.dry_run).await;
-    }
-    let outcome = match created {
+    let outcome = match cluster.create_topic(&topic, args.dry_run).await {
         Ok(_) if args.dry_run => "would be created",
         Ok(_) => {
             // Ignore a timeout: the view exists, and readers will wait for its leaders.
@@ -179,6 +166,10 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
             let is_same = |existing: &Spec| {
                 let upgraded = Definition {
                     version: requested.version,
+                    on_error: args
+                        .on_error
+                        .as_ref()
+                        .map_or(requested.on_error, |_| existing.definition.on_error),
                     ..existing.definition.clone()
                 };
                 (upgraded == requested || upgraded == spec.definition)
@@ -211,11 +202,8 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
     })
 }
 
-/// Whether an earlier release, or a cluster that may still have one, has refused a version 2 view.
 fn needs_upgrade(problem: &ClientError) -> bool {
-    let message = problem.to_string();
-    let is_unknown_setting = message.contains("Unknown") && message.contains(".columns");
-    is_unknown_setting || message.contains("weir.version 3") || message.contains(r#"definitions with "version":1"#)
+    problem.to_string().contains("weir.version 3")
 }
 
 impl CreateArgs {
@@ -237,11 +225,14 @@ impl CreateArgs {
         requested.validate().map_err(ToolError::usage)?;
         let (sample, mut definition) = (SourceSample::read(cluster, &source).await, requested.clone());
         sample.detect(&mut definition, self.format.is_some(), &self.client);
+        // A table's rows are current, whatever fields they have.
+        let is_table = source_setting("kv.enable").is_some_and(|it| it == "true");
+        let has_changes = !is_table && sample.detect_flattened_changes(&definition, &self.client);
         let is_compacted = source_setting("cleanup.policy").is_some_and(|it| it.contains("compact"));
         let source_columns: Columns = source_setting(columns::SETTING)
             .and_then(|it| it.parse().ok())
             .unwrap_or_default();
-        let spec = self.spec(definition, is_compacted, &source_columns);
+        let spec = self.spec(definition, is_compacted || has_changes, &source_columns);
         spec.validate().map_err(ToolError::usage)?;
 
         let mut configs = self.settings(&spec, source_setting)?;
@@ -279,12 +270,12 @@ impl CreateArgs {
         Ok(Plan { topic, spec, requested })
     }
 
-    fn spec(&self, definition: Definition, is_compacted: bool, source_columns: &Columns) -> Spec {
+    fn spec(&self, definition: Definition, has_changing_rows: bool, source_columns: &Columns) -> Spec {
         let mut spec = Spec {
             keeps_filtered_rows: self.keep_filtered,
             is_upsert: self.upsert
                 || self.keep_filtered
-                || is_compacted
+                || has_changing_rows
                 || definition.unwrap == Some(Envelope::Debezium),
             columns: self.columns.clone(),
             definition,
@@ -362,10 +353,10 @@ impl CreateArgs {
             window_ms: self.window,
             retain_ms: self.retain,
             time_field: self.time_field.clone(),
-            on_error: if self.on_error == "stop" {
-                OnError::Stop
-            } else {
+            on_error: if self.on_error.as_deref() == Some("skip") {
                 OnError::Skip
+            } else {
+                OnError::Stop
             },
             ..Definition::new(&self.from, source_id)
         }

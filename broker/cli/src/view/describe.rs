@@ -60,6 +60,16 @@ pub(crate) async fn views_of(cluster: &ClusterArgs, topic: &str, id: &str) -> Re
     Ok(views)
 }
 
+impl ViewInfo {
+    /// What an operator can do about a stopped view.
+    pub(super) fn remedy(&self) -> Option<String> {
+        let name = &self.name;
+        (self.state == ViewState::Stopped).then(|| {
+            format!("create the view again, or continue without the affected records: `weir view resume {name} --accept-loss`")
+        })
+    }
+}
+
 impl DescribeArgs {
     /// `query` is empty or begins with `?`.
     pub(super) async fn fetch(&self, query: &str) -> Result<ViewInfo, ToolError> {
@@ -90,6 +100,7 @@ impl Report for ViewInfo {
             Some(("Definition", Cell::plain(definition))),
             Some(("State", state_cell(self.state))),
             self.reason.as_ref().map(|reason| ("Reason", Cell::bad(reason))),
+            self.remedy().map(|remedy| ("Remedy", Cell::plain(remedy))),
             Some(("Lag in offsets", Cell::or_dash(self.lag_offsets))),
             Some(("Lag in seconds", Cell::or_dash(self.lag_seconds))),
             Some(("Skipped records", Cell::problem_count(self.skipped))),

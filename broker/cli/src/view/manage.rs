@@ -4,16 +4,18 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use client::admin::{ConfigChange, Resource};
-use weir_view::{RESUME_SETTING, SETTING, ViewState};
+use weir_view::{PartitionDescription, RESUME_SETTING, SETTING, ViewState};
 
 use super::describe::{DescribeArgs, ViewInfo};
 use super::parse_duration_ms;
 use crate::cluster_args::{existing_topic, find_topic, topic_setting};
-use crate::confirm::confirm;
+use crate::confirm::{confirm, warn};
 use crate::error::{ToolError, bail};
 use crate::outcomes::Outcome;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long `resume` waits for all partitions to reach the record, and then for the view to pass it.
+const RESUME_WAIT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 pub(super) struct WaitArgs {
@@ -63,6 +65,7 @@ async fn await_caught_up(
     started: Instant,
 ) -> Result<ViewInfo, ToolError> {
     let mut goal: Option<Vec<i64>> = None;
+    let mut has_reported_pause = false;
     loop {
         let described = view.fetch_view(name, "").await?;
         let reason = described.reason.as_ref().map_or(String::new(), |it| format!(": {it}"));
@@ -78,10 +81,19 @@ async fn await_caught_up(
         }
         let timed_out = max_wait.is_some_and(|ms| started.elapsed().as_millis() >= ms as u128);
         match described.state {
-            ViewState::Stopped => bail!("view '{name}' is stopped{reason}"),
+            ViewState::Stopped => {
+                bail!(
+                    "view '{name}' is stopped{reason}\n  {}",
+                    described.remedy().unwrap_or_default()
+                )
+            }
             state if timed_out => {
                 let state = state.name();
                 bail!("view '{name}' has not caught up; it is {state}{reason}");
+            }
+            ViewState::Paused if !has_reported_pause && started.elapsed() >= Duration::from_secs(1) => {
+                has_reported_pause = true;
+                warn(&format!("waiting for view '{name}', which is paused{reason}"));
             }
             _ => tokio::time::sleep(POLL_INTERVAL).await,
         }
@@ -90,7 +102,7 @@ async fn await_caught_up(
 
 pub(super) async fn resume(ResumeArgs { view, .. }: &ResumeArgs) -> Result<(), ToolError> {
     let (described, name) = (view.fetch("").await?, &view.name);
-    if described.state != ViewState::Stopped {
+    if described.state != ViewState::Stopped && described.awaited_schemas.is_empty() {
         return Outcome::skipped(name, "is not stopped").show("view", "resumed", &view.output);
     }
     let cluster = view.cluster.connect().await?;
@@ -98,6 +110,9 @@ pub(super) async fn resume(ResumeArgs { view, .. }: &ResumeArgs) -> Result<(), T
     if source.map(|it| node::topic_id::encode(it.id)).as_ref() != Some(&described.definition.source_id) {
         bail!("the source of view '{name}' was deleted: delete the view and create it again");
     }
+    // A partition that has yet to reach the record would need another resume.
+    let has_arrived = |it: &PartitionDescription| it.reason.is_some() || it.lag_offsets == Some(0);
+    let halted = poll(view, |it| it.partitions.iter().all(has_arrived)).await?;
     let count = topic_setting(&cluster, name, RESUME_SETTING).await?;
     let count = count
         .and_then(|it| it.parse::<i64>().ok())
@@ -105,7 +120,25 @@ pub(super) async fn resume(ResumeArgs { view, .. }: &ResumeArgs) -> Result<(), T
         .saturating_add(1);
     let change = ConfigChange::Set(RESUME_SETTING.to_owned(), count.to_string());
     cluster.alter_configs(&Resource::topic(name), &[change], false).await?;
+    // The next command should not see the old state.
+    poll(view, |it| match it.state {
+        ViewState::Running => true,
+        _ => it.reason != halted.reason && (it.state == ViewState::Stopped || !it.awaited_schemas.is_empty()),
+    })
+    .await?;
     Outcome::done(name).show("view", "resumed", &view.output)
+}
+
+/// Describes a view until it meets the condition, or for [`RESUME_WAIT`].
+async fn poll(view: &DescribeArgs, is_done: impl Fn(&ViewInfo) -> bool) -> Result<ViewInfo, ToolError> {
+    let started = Instant::now();
+    loop {
+        let described = view.fetch("").await?;
+        if is_done(&described) || started.elapsed() >= RESUME_WAIT {
+            return Ok(described);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
 pub(super) async fn delete(DeleteArgs { yes, view }: &DeleteArgs) -> Result<(), ToolError> {

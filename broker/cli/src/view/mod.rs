@@ -29,7 +29,7 @@ enum ViewCommand {
     List(ClientArgs),
     /// Wait until a view has all records that its source has now
     Wait(manage::WaitArgs),
-    /// Restart a stopped view, without the records that it has missed
+    /// Continue a view past the record or the gap at which it has stopped, or past a schema that it waits for
     Resume(manage::ResumeArgs),
     /// Delete a view; its source is not changed
     Delete(manage::DeleteArgs),

@@ -14,7 +14,7 @@ use model::columns::Columns;
 use schemas::registry::{SchemaCache, State, Values};
 use storage::record_batch::Record;
 use tokio::time::timeout;
-use weir_view::{DecodeError, Definition, Envelope, Format, Sample, SourceRecord, Spec, is_reserved_key};
+use weir_view::{DecodeError, Definition, Envelope, Format, OnError, Sample, SourceRecord, Spec, is_reserved_key};
 
 use crate::cluster_args::ClientArgs;
 use crate::confirm::warn;
@@ -97,6 +97,16 @@ impl SourceSample {
         });
     }
 
+    /// Whether the records are flattened change events, each of which replaces the previous one with its key.
+    pub(super) fn detect_flattened_changes(&self, definition: &Definition, client: &ClientArgs) -> bool {
+        let is_applied = definition.unwrap.is_some() || Spec::from(definition.clone()).has_own_keys();
+        let is_detected = is_applied && self.with_sample(|sample| sample.has_flattened_changes(definition));
+        if is_detected {
+            client.note("Detected --upsert");
+        }
+        is_detected
+    }
+
     /// Shows some of the view's rows and warns about likely mistakes. Returns the columns in the records' schemas.
     pub(super) fn preview(&self, spec: &Spec, keys: &KeyFormat, client: &ClientArgs) -> Columns {
         let (definition, count) = (&spec.definition, self.records.len());
@@ -131,26 +141,22 @@ impl SourceSample {
                 ));
             }
             let (skipped, late) = (preview.checkpoint.skipped, preview.checkpoint.late);
-            if let Some(skip) = preview.checkpoint.recent_skips.last() {
+            let stops = match definition.on_error {
+                OnError::Stop => ", and will stop the view",
+                OnError::Skip => "",
+            };
+            if let Some(stop) = &preview.checkpoint.stop {
+                let cause = stop.reason.split_once(": ").map_or(stop.reason.as_str(), |it| it.1);
+                warn(&format!("a sampled record will stop the view: {cause}"));
+            } else if let Some(skip) = preview.checkpoint.recent_skips.last() {
                 warn(&format!(
-                    "{skipped} of {count} sampled records are invalid: {}",
+                    "{skipped} of {count} sampled records are invalid{stops}: {}",
                     skip.reason
                 ));
             } else if late > 0 {
                 warn(&format!("{late} of {count} sampled records are older than --retain"));
             } else if preview.rows.is_empty() && definition.condition.is_some() {
                 warn("no sampled row meets --where");
-            }
-            if sample.has_early_event_times(spec) {
-                warn("event times before 1973 need a declared unit, as in --columns 'FIELD timestamptz(3)'");
-            }
-            let has_own_key = definition.is_aggregate() || !definition.key.is_empty();
-            if has_own_key && !spec.is_upsert && sample.has_deletes(definition) {
-                warn("the source has deletes: add --upsert, so that a record replaces the previous one with its key");
-            }
-            let is_debezium = definition.unwrap == Some(weir_view::Envelope::Debezium);
-            if is_debezium && definition.condition.is_some() && !spec.has_state_records() {
-                warn("a row that starts to meet --where lacks its unchanged TOAST values: add --keep-filtered");
             }
             preview.seen_columns
         })

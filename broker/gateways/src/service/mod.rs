@@ -133,7 +133,8 @@ impl TableService {
     pub(crate) async fn call(&self, context: RequestContext<'_>, request: &Request) -> Result<CallOutput> {
         if !self.needs_authorization(context) {
             self.await_view_readable(context, request).await?;
-            return self.route(context, request).await;
+            let (outcome, declared) = self.route(context, request).await?;
+            return Ok((self.with_view_check(context, request, outcome), declared));
         }
         let mut audit = self.authorize(context, request)?;
         self.await_view_readable(context, request).await?;
@@ -143,7 +144,9 @@ impl TableService {
             Ok(_) => 200,
             Err(error) => error.status,
         });
-        served.map(|(outcome, declared)| (self.with_stream_acl_check(context, request, outcome), declared))
+        let (outcome, declared) = served?;
+        let outcome = self.with_stream_acl_check(context, request, outcome);
+        Ok((self.with_view_check(context, request, outcome), declared))
     }
 
     /// [`call`](Self::call) for SQL and the console.

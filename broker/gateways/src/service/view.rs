@@ -1,8 +1,11 @@
 //! Reads of materialized views: their state, and the parameters `min_offset`, `fresh`, `stale` and `timeout_ms`.
 
 use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use axum::body::{Body, HttpBody};
+use futures_util::StreamExt;
 use model::{Error, Reading, Revision};
 use node::metadata::image::ResourceType;
 use percent_encoding::percent_decode_str;
@@ -12,11 +15,13 @@ use tables::{Freshness, VIEW_OWNER_SETTINGS, VIEW_SETTING, is_view, redact_view_
 use weir_network::authentication::Caller;
 
 use super::forward::FORWARDED;
-use super::{REQUEST_TIMEOUT, RequestContext, Result, TableService};
+use super::{Outcome, REQUEST_TIMEOUT, RequestContext, Result, TableService};
 use crate::authorizer::Permission;
 
 /// The URL parameters that [`TableService::await_view_readable`] handles.
 pub(crate) const VIEW_PARAMS: [&str; 4] = ["min_offset", "fresh", "stale", "timeout_ms"];
+/// How often the state of a watched view is checked.
+const WATCH_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 impl TableService {
     /// Delays a read of a view until the view is fresh enough. Fails if the view is not running.
@@ -40,7 +45,7 @@ impl TableService {
             Operation::GetRow(key) => Some(vec![key.clone()]),
             Operation::Get { keys, .. } => Some(keys.clone()),
             Operation::Search(search) if search.output != Output::Stats => None,
-            Operation::Watch(watch) if matches!(watch.from, model::From::Current) => None,
+            Operation::Watch(_) => None,
             _ => return Ok(()),
         };
         if !self.is_existing_view(&table.name).await? {
@@ -63,6 +68,63 @@ impl TableService {
             .views()?
             .await_readable(table.name.clone(), keys, freshness)
             .await?)
+    }
+
+    /// Ends the watch of a view at its next event or heartbeat after the view has paused or stopped. Silence would mean
+    /// that the source has not changed.
+    pub(super) fn with_view_check(&self, context: RequestContext<'_>, request: &Request, outcome: Outcome) -> Outcome {
+        let Request::Table(table, Operation::Watch(_)) = request else {
+            return outcome;
+        };
+        let freshness = parse_freshness(context.original.and_then(|(head, _)| head.uri.query()));
+        let is_exempt = table.reading == Reading::Follower
+            || context.headers.contains_key(&FORWARDED)
+            || freshness.is_ok_and(|it| it.is_some_and(|it| it.stale));
+        if is_exempt || !is_view(&self.authorizer.node.image(), &table.name) {
+            return outcome;
+        }
+        let Some(views) = self.tables.views() else {
+            return outcome;
+        };
+        let failure = Arc::new(OnceLock::new());
+        let (report, name) = (Arc::downgrade(&failure), table.name.clone());
+        tokio::spawn(async move {
+            let mut freshness = Freshness::default();
+            freshness.allows_building = true;
+            while report.strong_count() > 0 {
+                if let Err(error) = views
+                    .clone()
+                    .await_readable(name.clone(), None, freshness.clone())
+                    .await
+                {
+                    if let Some(failure) = report.upgrade() {
+                        failure.get_or_init(|| error.to_string());
+                    }
+                    return;
+                }
+                tokio::time::sleep(WATCH_CHECK_INTERVAL).await;
+            }
+        });
+        let check = move || -> Result<()> {
+            failure
+                .get()
+                .cloned()
+                .map_or(Ok(()), |it: String| Err(ApiError::unavailable(it)))
+        };
+        match outcome {
+            Outcome::Stream(mut stream) => {
+                let inner = stream.guard.take();
+                stream.guard = Some(Box::new(move || {
+                    inner.as_ref().map_or(Ok(()), |it| it()).and_then(|()| check())
+                }));
+                Outcome::Stream(stream)
+            }
+            Outcome::Relayed(response) if response.body().size_hint().exact().is_none() => {
+                let checked = move |piece| check().map_err(|_| axum::Error::new("the view has halted")).and(piece);
+                Outcome::Relayed(response.map(|body| Body::from_stream(body.into_data_stream().map(checked))))
+            }
+            outcome => outcome,
+        }
     }
 
     /// Checks that the views that a transaction reads are running. A stopped view never changes, so conflict checks on
@@ -107,6 +169,12 @@ impl TableService {
         if !view["source"].as_str().is_some_and(may_read) {
             redact(&mut view);
         }
+        // The source's id is the secret that hides the keys which a condition excludes.
+        let may_describe = |topic: &str| self.authorizer.allows(caller, Permission::Describe, topic);
+        if view["definition"]["where"].is_string() && !view["source"].as_str().is_some_and(may_describe) {
+            view["definition"]["source_id"] = "".into();
+            view["setting"] = Value::Null;
+        }
         Ok(view)
     }
 
@@ -148,7 +216,7 @@ impl TableService {
         Ok(is_view(&self.authorizer.node.image(), name))
     }
 
-    fn views(&self) -> Result<std::sync::Arc<dyn tables::ViewService>> {
+    fn views(&self) -> Result<Arc<dyn tables::ViewService>> {
         self.tables
             .views()
             .ok_or_else(|| ApiError::unavailable("this broker is not running views"))

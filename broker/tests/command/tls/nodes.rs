@@ -118,7 +118,10 @@ async fn rolling_restart_enables_peer_tls() {
     });
 
     // A view pulls from another node. It skips the seven committed records, which have no keys.
-    brokers[0].ok(&["view", "create", "v", "--from", "t", "-p", "3"], "");
+    brokers[0].ok(
+        &["view", "create", "v", "--from", "t", "-p", "3", "--on-error", "skip"],
+        "",
+    );
     assert_eq!(
         brokers[1].json(&["view", "wait", "v", "--max-wait", "2m"])["skipped"],
         7

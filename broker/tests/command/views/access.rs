@@ -49,6 +49,7 @@ fn a_view_is_paused_and_unreadable_while_its_owner_is_denied() {
         ("GET /kv/v/b", ""),
         ("GET /kv/v?count", ""),
         ("GET /kv/v?watch&current", ""),
+        ("GET /kv/v?watch", ""),
         ("POST /kv", commit),
     ] {
         let answer = http(&weir, request, &[], body);
@@ -223,7 +224,10 @@ fn errors_do_not_quote_source_records() {
         &weir,
         "view create stops --from t --key id --key-type int --on-error stop",
     );
-    run(&weir, "view create skips --from t --key id --key-type int");
+    run(
+        &weir,
+        "view create skips --from t --key id --key-type int --on-error skip",
+    );
     let detailed = await_stopped(&weir, "stops");
     assert_eq!(wait(&weir, "skips")["skipped"], 2);
     run(&weir, "acl deny ANONYMOUS read topic:t");
@@ -240,4 +244,18 @@ fn errors_do_not_quote_source_records() {
         let log = run(&weir, &format!("consume {view} -e --output json"));
         assert!(log.contains("kv.key") && !log.contains("secret"), "{log}");
     }
+}
+
+#[test]
+fn a_reader_of_a_filtered_view_cannot_learn_excluded_keys() {
+    let weir = broker_with_source();
+    feed(&weir, "produce t -K =", "shown={\"n\":2}\nsecret={\"n\":1}\n");
+    run(&weir, "view create v --from t --where n>1");
+    let source_id = wait(&weir, "v")["definition"]["source_id"].as_str().unwrap().to_owned();
+    feed(&weir, "produce t -K = -Z", "secret=\nlast={\"n\":2}\n");
+    wait(&weir, "v");
+    run(&weir, "acl deny ANONYMOUS all topic:t");
+    let log = run(&weir, "consume v -e --output json");
+    assert!(log.contains("last") && !log.contains("secret"), "{log}");
+    assert!(!run(&weir, "view describe v --output json").contains(&source_id));
 }

@@ -63,3 +63,28 @@ fn sums_stay_exact_when_a_leader_is_killed() {
     assert_ne!(view["partitions"][0]["leader"], leader);
     assert_eq!((&view["lag_offsets"], &view["skipped"]), (&json!(0), &json!(0)));
 }
+
+#[test]
+fn a_view_pauses_below_its_min_insync_replicas() {
+    let mut brokers = cluster(&["--set", "replica.lag.time.max.ms=2000"]);
+    let first = &brokers[0];
+    super::eventually(
+        || match first.cli(&["topic", "create", "t", "-r", "3", "--if-not-exists"]) {
+            said if said.code == Some(0) => Ok(()),
+            said => Err(said.err),
+        },
+    );
+    run(first, "view create v --from t -c min.insync.replicas=3");
+    wait(first, "v");
+    brokers.pop();
+    let first = &brokers[0];
+    super::eventually(|| {
+        feed(first, "produce t -K =", "a={}\n");
+        let view = first.json(&["view", "describe", "v"]);
+        let is_paused = view["state"] == "paused" && view["reason"].as_str().unwrap().contains("min.insync.replicas");
+        is_paused.then_some(()).ok_or_else(|| view.to_string())
+    });
+    feed(first, "produce t -K =", "b={}\n");
+    run(first, "config set min.insync.replicas=2 --topic v --yes");
+    assert_eq!(rows(first, "v"), json!({"a": {}, "b": {}}));
+}

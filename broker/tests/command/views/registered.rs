@@ -48,6 +48,7 @@ fn registered_keys_and_values_are_decoded_even_if_their_schema_is_late() {
             "v",
             "--from=t",
             "--format=schema",
+            "--on-error=skip",
             "--columns=age smallint",
         ],
         "",
@@ -71,6 +72,9 @@ fn registered_keys_and_values_are_decoded_even_if_their_schema_is_late() {
 
     feed(&weir, "produce t -K =", "\0\0\0\0\x05\x0e=\0\0\0\0\x04\x0e\x56\x02\n");
     assert_eq!(http(&weir, "GET /kv/v/7?fresh&timeout_ms=200", &[], "").status, 504);
+    assert!(await_state(&weir, "v", "paused").contains("schema 4 is not registered"));
+    let weir = restart(weir);
+    assert!(http(&weir, "GET /kv/v/7", &[], "").body.contains("is paused"));
     register(
         &weir,
         "t-value",
@@ -82,9 +86,14 @@ fn registered_keys_and_values_are_decoded_even_if_their_schema_is_late() {
     assert_eq!(wait(&weir, "v")["skipped"], 1);
     await_columns(&weir, "v", "id bigint, age smallint, pets integer, primary key (id)");
 
-    assert!(create(&weir, "w --from t").contains("Detected --format schema"));
+    assert!(create(&weir, "w --from t --on-error skip").contains("Detected --format schema"));
     create(&weir, "w --from t --if-not-exists");
     assert_eq!(rows(&weir, "w"), rows(&weir, "v"));
+
+    feed(&weir, "produce t -K =", "a=\0\0\0\0\x09\x02\nb=\0\0\0\0\x01\x02\x02\n");
+    await_state(&weir, "v", "paused");
+    run(&weir, "view resume v --accept-loss");
+    assert_eq!(rows(&weir, "v")["b"], json!({"id": 1, "age": 1}));
 }
 
 #[test]

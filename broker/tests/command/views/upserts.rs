@@ -52,7 +52,10 @@ fn aggregate_of_a_table_skips_what_the_table_skips() {
         &weir,
         "topic create t -p 2 -c cleanup.policy=compact -c kv.enable=true -c kv.invalid=skip -c kv.key=int",
     );
-    run(&weir, "view create v --from t --group-by id --sum n -p 2");
+    run(
+        &weir,
+        "view create v --from t --group-by id --sum n -p 2 --on-error skip",
+    );
     for round in 0..4 {
         let record = |n: u32| {
             let id = if n.is_multiple_of(5) {
@@ -76,7 +79,7 @@ fn aggregate_of_a_table_skips_what_the_table_skips() {
     let skipped = wait(&weir, "v")["skipped"].as_u64().unwrap();
     feed(&weir, "produce t -K = -Z", "y={}\nz=\n");
     assert_eq!(wait(&weir, "v")["skipped"], skipped + 1);
-    run(&weir, "view create all --from t --key-type string");
+    run(&weir, "view create all --from t --key-type string --on-error skip");
     assert_eq!(rows(&weir, "all")["y"], json!({}));
 }
 

@@ -6,7 +6,9 @@ use jiff::Timestamp;
 use model::{FieldPath, Found, json};
 use serde_json::Value;
 
-use super::{KeyOrValue, MappedChange, Mapper, RowTypes, invalid, invalid_json, join_key_parts, shortened};
+use super::{
+    KeyOrValue, MappedChange, Mapper, RowTypes, filter_error, invalid, invalid_json, join_key_parts, shortened,
+};
 use crate::entry::Member;
 use crate::tally::AggregateInput;
 use crate::varint::put_bytes;
@@ -42,7 +44,7 @@ impl Mapper {
     ) -> Result<Option<Contribution>, String> {
         let contribution = match types.filter.as_ref().map_or(Ok(true), |filter| filter.holds(row)) {
             Ok(false) => return Ok(None),
-            Err(error) => Err(invalid_json(error)),
+            Err(_) => Err(filter_error(row)),
             _ if self.uses_source_key() => Ok(Contribution::default()),
             _ if self.definition().is_aggregate() => self.aggregate(timestamp, row, types),
             _ => self.key_from_fields(row).map(|key| Contribution {
@@ -53,6 +55,7 @@ impl Mapper {
         match contribution {
             Ok(contribution) => Ok(Some(contribution)),
             Err(DecodeError::Invalid(reason) | DecodeError::Unavailable(reason)) => Err(shortened(reason)),
+            Err(DecodeError::UnknownSchema(_)) => unreachable!("the row is decoded already"),
         }
     }
 
@@ -108,7 +111,13 @@ impl Mapper {
                 parts.push(canonical.trim_matches('"').to_owned().into());
             } else if let Found::Text(text) = found {
                 json::push_text(text, &mut value);
-                parts.push(Cow::Borrowed(&**text));
+                // Quotes keep this text apart from the group of missing values.
+                parts.push(
+                    match self.definition().version >= 2 && text.trim_matches('"') == "null" {
+                        true => format!("\"{text}\"").into(),
+                        false => Cow::Borrowed(&**text),
+                    },
+                );
             } else {
                 let scalar = scalar_field_value(row, field, found)?;
                 serde_json::to_writer(&mut value, &scalar).map_err(invalid_json)?;
@@ -146,7 +155,11 @@ impl Mapper {
         amounts: &[Found<'_>],
         window_end_ms: Option<i64>,
     ) -> Result<Vec<u8>, DecodeError> {
-        let not_a_number = |field: &FieldPath| invalid(format!("the field {field} is not a number"));
+        let not_a_number = |field: &FieldPath| {
+            invalid(format!(
+                "the field {field} is not a number; to read it from text, declare its type with --columns"
+            ))
+        };
         let (mut measured, mut inputs) = (self.measures.iter().zip(amounts), Vec::with_capacity(64));
         if self.definition().version < 2 {
             if let Some((measure, _)) = measured.find(|(_, found)| !matches!(found, Found::Null | Found::Number(_))) {

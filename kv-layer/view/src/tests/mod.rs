@@ -3,6 +3,7 @@
 //! `WEIR_VIEW_SEEDS` sets the number of simulation runs. A failure prints its seed; `WEIR_VIEW_SEED` replays it.
 
 mod consistency;
+mod exactness;
 mod mongodb;
 mod oracle;
 mod recompute;
@@ -24,7 +25,8 @@ fn run(seed: u64, bug: Option<DriverBug>) -> Result<world::Coverage, String> {
 
 #[test]
 fn views_equal_their_definition_at_every_commit() {
-    simulate(120, |seed| run(seed, None));
+    let total = simulate(120, |seed| run(seed, None));
+    assert!(total.commits < 1_000 || total.schema_waits > 0, "{total:?}");
 }
 
 #[test]
@@ -41,7 +43,13 @@ fn simulate(runs: u64, run: impl Fn(u64) -> Result<world::Coverage, String>) -> 
         total += run(seed).unwrap_or_else(|problem| panic!("WEIR_VIEW_SEED={seed}: {problem}"));
     }
     println!("{total:?}");
-    let counts = [total.commits, total.failovers, total.stops, total.dropped_tombstones];
+    let counts = [
+        total.commits,
+        total.failovers,
+        total.stops,
+        total.resumes,
+        total.dropped_tombstones,
+    ];
     assert!(seeds.count() < 100 || !counts.contains(&0), "{total:?}");
     total
 }

@@ -41,9 +41,9 @@ fn rows_and_sums_follow_every_operation() {
         assert_eq!(feed(&mut sums, name), [total], "{name}");
     }
     assert_eq!(rows.checkpoint().skipped, 0);
-    feed(&mut rows, "insert");
-    assert_eq!(feed(&mut rows, "patch"), [first]);
-    assert!(rows.checkpoint().recent_skips[0].reason.contains("capture.mode"));
+    let inserted = feed(&mut rows, "insert");
+    assert_eq!(feed(&mut rows, "patch"), inserted);
+    assert!(rows.checkpoint().stop_reason(0).unwrap().contains("post_image"));
 }
 
 #[test]

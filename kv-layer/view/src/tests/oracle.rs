@@ -23,7 +23,9 @@ pub(super) fn consumed_records<'a>(
 
 /// A key's expected row: its last record in the partition that has its highest timestamp.
 pub(super) fn latest(sources: &[SourceLog], checkpoint: &Checkpoint, key: u8) -> Option<Value> {
-    let records = || consumed_records(sources, checkpoint).filter(|(_, entry)| entry.key == key);
+    let records = || {
+        consumed_records(sources, checkpoint).filter(|(_, entry)| entry.key == key && entry.content != Content::Invalid)
+    };
     let (_, winner) = records().map(|(partition, entry)| (entry.timestamp, partition)).max()?;
     match records()
         .filter(|(partition, _)| *partition == winner)

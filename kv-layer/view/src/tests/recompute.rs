@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::oracle::{MIN_NUMBER, WINDOW_MS, consumed_records};
-use super::source::{Content, Entry, PLACEHOLDER, SourceLog, row, tag};
+use super::source::{Content, Entry, SourceLog, row, tag};
 use crate::{Checkpoint, Spec};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,15 +21,16 @@ struct Current<'a> {
     entry: &'a Entry,
     partition: i32,
     n: i64,
-    tag: String,
+    /// `None` if an update omitted it, and no earlier value is known.
+    tag: Option<String>,
 }
 
 impl Shape {
     pub(super) const ALL: [Shape; 4] = [Shape::BySourceKey, Shape::ByTag, Shape::Grouped, Shape::Windowed];
 
-    pub(super) fn spec(self, is_debezium: bool) -> Spec {
+    pub(super) fn spec(self, is_debezium: bool, keeps_filtered_rows: bool) -> Spec {
         let mut spec = match self {
-            Shape::BySourceKey => json!({"keep_filtered": true}),
+            Shape::BySourceKey => json!({"keep_filtered": keeps_filtered_rows}),
             Shape::ByTag => json!({"key": ["tag"]}),
             _ => json!({"group_by": ["tag"], "sum": ["price"], "avg": ["n"], "min": ["price"], "max": ["price", "k"]}),
         };
@@ -48,11 +49,12 @@ impl Shape {
         let time = |ms| jiff::Timestamp::from_millisecond(ms).unwrap().to_string();
         let mut groups = BTreeMap::<String, Vec<Current<'_>>>::new();
         for it in source_table(sources, checkpoint).filter(|it| it.n >= MIN_NUMBER) {
-            let key = match self {
-                Shape::BySourceKey => format!("k{}", it.entry.key),
-                Shape::ByTag | Shape::Grouped => it.tag.clone(),
-                Shape::Windowed if Some(start_ms(&it) + WINDOW_MS) <= checkpoint.horizon_ms => continue,
-                Shape::Windowed => format!("{}/{}", it.tag, time(start_ms(&it))),
+            let key = match (self, &it.tag) {
+                (Shape::BySourceKey, _) => format!("k{}", it.entry.key),
+                (_, None) => continue,
+                (Shape::ByTag | Shape::Grouped, Some(tag)) => tag.clone(),
+                (Shape::Windowed, _) if Some(start_ms(&it) + WINDOW_MS) <= checkpoint.horizon_ms => continue,
+                (Shape::Windowed, Some(tag)) => format!("{tag}/{}", time(start_ms(&it))),
             };
             groups.entry(key).or_default().push(it);
         }
@@ -62,7 +64,11 @@ impl Shape {
                 .max_by_key(|it| (it.entry.timestamp, it.partition, it.entry.lsn));
             let newest = newest.unwrap();
             if matches!(self, Shape::BySourceKey | Shape::ByTag) {
-                return row(newest.entry.key, newest.n, &newest.tag);
+                let mut row = row(newest.entry.key, newest.n, newest.tag.as_deref().unwrap_or_default());
+                row.as_object_mut()
+                    .unwrap()
+                    .retain(|name, _| name != "tag" || newest.tag.is_some());
+                return row;
             }
             let (numbers, count) = (members.iter().map(|it| it.n), members.len() as i64);
             let number = |tenths: i64| {
@@ -97,10 +103,13 @@ impl Shape {
 }
 
 fn source_table<'a>(sources: &'a [SourceLog], checkpoint: &'a Checkpoint) -> impl Iterator<Item = Current<'a>> {
-    let (mut histories, mut truncated) = (BTreeMap::<u8, Vec<_>>::new(), 0);
+    let (mut histories, mut truncated) = (BTreeMap::<u8, Vec<_>>::new(), [0; 2]);
     for (partition, entry) in consumed_records(sources, checkpoint) {
         match entry.content {
-            Content::Truncate => truncated = entry.lsn.max(truncated),
+            Content::Truncate => {
+                truncated[usize::from(entry.table())] = entry.lsn.max(truncated[usize::from(entry.table())])
+            }
+            Content::Invalid => {}
             _ => histories.entry(entry.key).or_default().push((partition, entry)),
         }
     }
@@ -108,11 +117,11 @@ fn source_table<'a>(sources: &'a [SourceLog], checkpoint: &'a Checkpoint) -> imp
         let (_, winner) = history.iter().map(|(partition, it)| (it.timestamp, *partition)).max()?;
         let replace = |old: Option<Current<'a>>, (partition, entry): (i32, &'a Entry)| {
             let (n, tag) = match entry.content {
-                Content::Number(n) => (n, tag(n)),
-                Content::Partial(n) => (n, old.map_or(PLACEHOLDER.to_owned(), |old| old.tag)),
+                Content::Number(n) => (n, Some(tag(n))),
+                Content::Partial(n) => (n, old.and_then(|old| old.tag)),
                 _ => return None,
             };
-            (entry.lsn > truncated).then_some(Current {
+            (entry.lsn > truncated[usize::from(entry.table())]).then_some(Current {
                 entry,
                 partition,
                 n,

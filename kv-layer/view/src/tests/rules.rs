@@ -12,13 +12,17 @@ use crate::{
 };
 
 pub(super) struct Fixture {
-    mapper: Mapper,
+    pub(super) mapper: Mapper,
     pub(super) state: State,
     rows: BTreeMap<Bytes, Bytes>,
     /// The source's log from offset 0, as `key=value` or separated by a tab. An empty value is a tombstone.
     log: Vec<String>,
-    start: i64,
-    resume: i64,
+    pub(super) start: i64,
+    pub(super) resume: i64,
+    /// With `--format schema`, a value is a digit and JSON. The digit is the id of its schema.
+    pub(super) registered_schemas: i32,
+    /// The keys of all records in the view's log.
+    pub(super) logged_keys: Vec<Bytes>,
     pub(super) now_ms: i64,
     /// If set, the source is compacted and its batch has gaps.
     pub(super) source_tombstone_ms: Option<i64>,
@@ -43,6 +47,8 @@ impl Fixture {
             log: Vec::new(),
             start: 0,
             resume: 0,
+            registered_schemas: 1,
+            logged_keys: Vec::new(),
             now_ms: 0,
             source_tombstone_ms: None,
             max_bytes: 1 << 20,
@@ -68,7 +74,11 @@ impl Fixture {
                 key,
                 value,
             };
-            self.mapper.map(&record, &|_| unreachable!(), &mut batch).unwrap();
+            let decode = |value: &[u8]| match i32::from(value[0] - b'0') {
+                id if id > self.registered_schemas => Err(DecodeError::UnknownSchema(id)),
+                _ => Ok(Bytes::copy_from_slice(&value[1..])),
+            };
+            self.mapper.map(&record, &decode, &mut batch).unwrap();
         }
         let mut share = ShareBuilder::new(0, from, bounds, 0, usize::MAX);
         if share.wanted().is_some() {
@@ -81,6 +91,9 @@ impl Fixture {
     pub(super) fn feed(&mut self, records: &[&str]) -> Vec<String> {
         self.log.extend(records.iter().map(|it| it.to_string()));
         let mut writer = Writer::new(self.state.checkpoint().unwrap(), 1, 0);
+        if self.mapper.spec().reads_changes() {
+            writer.require_whole_source();
+        }
         for _ in 0..3 {
             for share in Vec::from_iter(writer.wanted().map(|(_, from)| self.share(from))) {
                 writer.receive(share, 0);
@@ -98,6 +111,7 @@ impl Fixture {
             };
             for record in fold(&mut writer, context).into_iter().flatten() {
                 self.state.apply(record.borrowed(), 0).unwrap();
+                self.logged_keys.push(record.key.clone());
                 self.rows.remove(&record.key);
                 self.rows.extend(record.value.map(|value| (record.key, value)));
             }
@@ -171,7 +185,7 @@ fn high_precision_numbers_remain_distinct_keys() {
 
 #[test]
 fn fields_of_the_value_form_a_key() {
-    let mut view = Fixture::new(r#""key":["d.id","n"],"where":"on = true""#);
+    let mut view = Fixture::new(r#""key":["d.id","n"],"where":"on = true","on_error":"skip""#);
     let on = r#"{"d":{"id":"a/b"},"n":1.0,"on":true}"#;
     let rows = view.feed(&[&format!("={on}"), r#"={"on":false}"#, r#"={"on":true}"#, "x="]);
     assert_eq!(rows, [format!("a%2Fb/1={on}")]);
@@ -182,7 +196,7 @@ fn fields_of_the_value_form_a_key() {
         .map(|it| (it.offset, it.reason.as_str()));
     let expected = [
         (2, "the key field d.id is missing or null"),
-        (3, "the record has no value"),
+        (3, "the record is a delete, which needs a view with --upsert"),
     ];
     assert_eq!(Vec::from_iter(skips), expected);
     assert!(view.feed(&[&format!("={}", on.replace("true", "false"))]).is_empty());
@@ -190,7 +204,7 @@ fn fields_of_the_value_form_a_key() {
 
 #[test]
 fn sums_are_exact_across_batches() {
-    let mut view = Fixture::new(r#""sum":["i","f","none"],"max":["i"]"#);
+    let mut view = Fixture::new(r#""sum":["i","f","none"],"max":["i"],"on_error":"skip""#);
     view.feed(&[
         r#"={"i":18446744073709551615,"f":1e100}"#,
         r#"={"i":18446744073709551615,"f":0.5}"#,
@@ -220,7 +234,7 @@ fn expired_window_is_not_recreated_by_late_record() {
 
 #[test]
 fn fills_debezium_placeholders_and_stops_on_truncate() {
-    let mut view = Fixture::new(r#""unwrap":"debezium","where":"text != 'hidden'""#);
+    let mut view = Fixture::new(r#""unwrap":"debezium","where":"text != 'hidden'","on_error":"skip""#);
     let event =
         |id: u8, n: u8, text: &str| format!(r#"{{"id":{id}}}={{"op":"u","after":{{"n":{n},"text":"{text}"}}}}"#);
     view.feed(&[&event(1, 1, "long")]);

@@ -24,6 +24,10 @@ pub(super) struct Entry {
     pub(super) content: Content,
     /// The order in which entries were produced, across partitions.
     pub(super) lsn: u64,
+    /// Set if the entry is from one of two MySQL tables. It starts again after a failover.
+    pub(super) binlog_position: Option<u64>,
+    /// When its schema is registered.
+    pub(super) registered_ms: i64,
     pub(super) timestamp: i64,
     pub(super) is_transactional: bool,
     pub(super) produced_ms: i64,
@@ -55,10 +59,21 @@ impl Entry {
         matches!(self.content, Content::Commit | Content::Abort)
     }
 
-    fn map(&self, offset: usize, mapper: &Mapper, batch: &mut MappedBatch) {
+    /// The table that has the entry's key, or that it truncates.
+    pub(super) fn table(&self) -> u8 {
+        self.binlog_position.map_or(0, |_| self.key % 2)
+    }
+
+    fn map(&self, offset: usize, Pull { mapper, now_ms, .. }: &Pull<'_>, batch: &mut MappedBatch) {
         let key = format!("k{}", self.key);
+        let source = match self.binlog_position {
+            Some(pos) => json!({"file": "bin.000001", "pos": pos, "ts_ms": self.produced_ms, "table": self.table()}),
+            None => json!({"lsn": self.lsn}),
+        };
         let event = |op: &str, row: Value| match mapper.definition().unwrap {
-            Some(_) => Some(json!({"op": op, "after": row, "source": {"lsn": self.lsn}}).to_string()),
+            Some(_) => {
+                Some(json!({"op": op, "after": row, "source": source, "ts_ms": self.produced_ms + 5}).to_string())
+            }
             None => (!row.is_null()).then(|| row.to_string()),
         };
         let value = match self.content {
@@ -76,8 +91,11 @@ impl Entry {
             key: (self.content != Content::Truncate).then_some(key.as_bytes()),
             value: value.as_deref().map(str::as_bytes),
         };
-        let no_registry = |_: &[u8]| Err(DecodeError::Unavailable(String::new()));
-        mapper.map(&record, &no_registry, batch).unwrap();
+        let registry = |value: &[u8]| match *now_ms < self.registered_ms {
+            true => Err(DecodeError::UnknownSchema(1)),
+            false => Ok(bytes::Bytes::copy_from_slice(value)),
+        };
+        mapper.map(&record, &registry, batch).unwrap();
     }
 }
 
@@ -113,7 +131,9 @@ impl SourceLog {
 
     /// Removes overwritten records, and tombstones that were produced before this time.
     pub(super) fn compact(&mut self, tombstones_before_ms: i64) {
-        let visible: Vec<_> = self.visible(usize::MAX).map(|(offset, it)| (offset, it.key)).collect();
+        // An invalid record that overwrote a row would make the result of skipping it depend on the cleaner's timing.
+        let valid = self.visible(usize::MAX).filter(|it| it.1.content != Content::Invalid);
+        let visible: Vec<_> = valid.map(|(offset, it)| (offset, it.key)).collect();
         for (place, (offset, key)) in visible.iter().enumerate() {
             let entry = &mut self.entries[*offset];
             entry.is_compacted_away |= visible[place + 1..].iter().any(|(_, later)| later == key)
@@ -156,7 +176,7 @@ impl SourceLog {
         let has_gaps = self.entries[offsets.clone()].iter().any(|it| it.is_compacted_away);
         let mut batch = MappedBatch::new(first as i64..offsets.end as i64, epoch, has_gaps);
         for offset in offsets.filter(is_read) {
-            self.entries[offset].map(offset, pull.mapper, &mut batch);
+            self.entries[offset].map(offset, pull, &mut batch);
         }
         batch
     }
@@ -170,4 +190,5 @@ pub(super) struct Pull<'a> {
     pub(super) max_batches: usize,
     pub(super) max_bytes: usize,
     pub(super) reads_aborted: bool,
+    pub(super) now_ms: i64,
 }

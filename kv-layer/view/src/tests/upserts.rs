@@ -2,7 +2,7 @@
 
 use super::rules::Fixture;
 use crate::Spec;
-use crate::entry::Origin;
+use crate::origin::Origin;
 
 pub(super) fn view(fields: &str) -> Fixture {
     Fixture::of(Spec::parse(&format!(r#"{{"version":2,"source":"t",{fields}}}"#)).unwrap())
@@ -33,7 +33,7 @@ fn spec_round_trips_and_rejects_unknown_fields() {
 
 #[test]
 fn retracted_floats_leave_no_trace() {
-    let mut view = view(r#""upsert":true,"sum":["f"],"max":["f"],"columns":"f double precision""#);
+    let mut view = view(r#""upsert":true,"sum":["f"],"max":["f"],"columns":"f double precision","on_error":"skip""#);
     let rows = view.feed(&[r#"a={"f":1e300}"#, r#"b={"f":0.1}"#, r#"c={"f":"NaN"}"#, "d={}"]);
     assert_eq!(rows, [r#"all={"count":4,"sum_f":"NaN","max_f":"NaN"}"#]);
     assert_eq!(
@@ -116,24 +116,40 @@ fn truncate_takes_several_batches_and_leaders() {
 }
 
 #[test]
-fn truncate_is_ordered_by_log_position_unless_the_database_was_replaced() {
-    let at = |log, time_ms, partition, offset| Origin {
+fn truncate_is_ordered_by_log_position_and_time_or_else_as_it_was_sent() {
+    let at = |log, (time_ms, sent_ms), partition, offset| Origin {
         log,
         time_ms,
         partition,
         offset,
+        table: None,
+        sent_ms,
     };
-    let truncate = at(Some(50), 1_000, 0, 5);
-    for (row, is_removed) in [
-        (at(Some(49), 2_000, 0, 9), true),
-        (at(Some(51), 0, 0, 1), false),
-        (at(Some(1), 86_400_000, 1, 0), false),
-        (at(None, 2_000, 0, 4), true),
-        (at(None, 999, 1, 9), true),
-        (at(None, 1_001, 1, 0), false),
+    let truncate = at(Some(50), (1_000, Some(5_000)), 0, 5);
+    for (case, row, is_removed) in [
+        ("sent again", at(Some(49), (900, Some(9_000)), 0, 9), true),
+        ("after a failover", at(Some(4), (2_000, Some(6_000)), 0, 9), false),
+        ("after a failover", at(Some(4), (2_000, Some(6_000)), 1, 0), false),
+        ("before a failover", at(Some(99), (900, Some(4_000)), 1, 9), true),
+        ("held the lock", at(Some(49), (2_000, Some(5_000)), 1, 9), true),
+        ("waited for the lock", at(Some(51), (900, Some(5_001)), 1, 0), false),
+        ("same second", at(Some(49), (1_000, Some(9_000)), 1, 9), true),
+        ("no database time", at(Some(49), (2_000, None), 1, 9), true),
+        ("replaced database", at(Some(1), (86_400_000, None), 1, 0), false),
+        ("no position", at(None, (2_000, None), 0, 4), true),
+        ("no position", at(None, (999, None), 1, 9), true),
+        ("no position", at(None, (1_001, None), 1, 0), false),
     ] {
-        assert_eq!(row.precedes(truncate), is_removed, "{row:?}");
+        assert_eq!(row.precedes(truncate), is_removed, "{case}: {row:?}");
+        let mut encoded = Vec::new();
+        row.encode(&mut encoded);
+        assert_eq!(Origin::decode(&mut &encoded[..]), Ok(row));
     }
+    // As stored without a table.
+    assert_eq!(
+        Origin::decode(&mut &[2, 100, 6, 2, 8][..]),
+        Ok(at(Some(50), (3, None), 1, 4))
+    );
 }
 
 #[test]

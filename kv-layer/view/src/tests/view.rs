@@ -82,6 +82,10 @@ pub(super) struct ViewLog {
     pub(super) rows: BTreeMap<Bytes, Bytes>,
     pub(super) checkpoint: Option<Checkpoint>,
     pub(super) leader: Option<Leader>,
+    /// The value of `weir.view.resume`.
+    pub(super) resume: i64,
+    /// The committed tombstones of keys that had no row.
+    pub(super) needless_tombstones: Vec<Bytes>,
     /// How far the leader's clock is ahead.
     pub(super) skew_ms: i64,
     /// The time of the replica's last `advance_tombstone_clock`, and the number of batches committed then.
@@ -103,6 +107,8 @@ impl ViewLog {
             rows: BTreeMap::new(),
             checkpoint: None,
             leader: None,
+            resume: 0,
+            needless_tombstones: Vec::new(),
             skew_ms: 0,
             last_check: (0, 0),
             tombstone_clock_ms: 0,
@@ -120,10 +126,13 @@ impl ViewLog {
         };
         self.committed += 1;
         for LogRecord { record, .. } in batch {
-            match &record.value {
+            let old = match &record.value {
                 Some(value) => self.rows.insert(record.key.clone(), value.clone()),
                 None => self.rows.remove(&record.key),
             };
+            if old.is_none() && record.value.is_none() && !crate::is_reserved_key(&record.key) {
+                self.needless_tombstones.push(record.key.clone());
+            }
         }
         checkpoint_of(batch).map(|it| self.checkpoint = Some(it)).is_some()
     }
@@ -182,7 +191,7 @@ impl ViewLog {
             now_ms,
             source_partitions: source.0,
             source_tombstone_ms: source.1,
-            resume: 0,
+            resume: self.resume,
             max_bytes,
             is_awaited: now_ms % 2 == 0,
         };

@@ -12,7 +12,7 @@ use super::oracle::{self, MIN_NUMBER, WINDOW_MS};
 use super::recompute::Shape;
 use super::source::{Content, Entry, Pull, SourceLog};
 use super::view::{DriverBug, ViewLog};
-use crate::{Checkpoint, Definition, Mapper, Position};
+use crate::{Checkpoint, Definition, Format, Mapper, OnError, Position};
 
 const STEPS: usize = 1_500;
 const KEYS: u8 = 5;
@@ -20,6 +20,8 @@ const VIEW_PARTITIONS: usize = 2;
 /// Producers' clocks differ by this much, and records commit within it. It is well below the view's `delete.retention.ms`, so a record that
 /// is produced after a tombstone has expired is also the newer one.
 const SLACK_MS: i64 = 100;
+/// How long after its record a late schema is registered.
+const SCHEMA_DELAY_MS: i64 = 2_000;
 /// A compacted source's `delete.retention.ms`.
 const SOURCE_TOMBSTONE_MS: i64 = 3_000;
 
@@ -33,7 +35,7 @@ enum Scenario {
     Retention,
     /// Each key in one partition, and compaction may overtake the view.
     Compaction,
-    /// As `Latest`, with Debezium's events and truncates.
+    /// As `Latest`, with Debezium's events and truncates. In some runs, two tables share the topic and the database fails over.
     Truncates,
     /// Debezium's events with placeholders, and each key in one partition.
     Placeholders,
@@ -47,6 +49,8 @@ pub(super) struct Coverage {
     pub(super) stops: u64,
     pub(super) dropped_tombstones: u64,
     pub(super) partial_truncates: u64,
+    pub(super) resumes: u64,
+    pub(super) schema_waits: u64,
 }
 
 pub(super) struct World {
@@ -55,6 +59,7 @@ pub(super) struct World {
     /// Set if the source's records replace each other.
     shape: Option<Shape>,
     lsn: u64,
+    binlog_position: Option<u64>,
     bug: Option<DriverBug>,
     mapper: Mapper,
     /// The fraction of steps taken by the source. If it is small, the view is mostly caught up and tombstones expire.
@@ -78,6 +83,12 @@ impl World {
         let scenario = scenarios[seed as usize % scenarios.len()];
         let mut definition = Definition::new("t", "");
         definition.version = 1 + (seed / 4 % 2) as u32;
+        // A resume would also skip the records of a late schema.
+        match seed / 8 % 3 {
+            0 => definition.on_error = OnError::Skip,
+            1 => (definition.on_error, definition.format) = (OnError::Skip, Format::Schema),
+            _ => definition.on_error = OnError::Stop,
+        }
         definition.condition = Some(format!("n >= {MIN_NUMBER}"));
         if scenario == Scenario::Windows {
             (definition.group_by, definition.sum) = (vec!["k".into()], vec!["n".into()]);
@@ -88,6 +99,7 @@ impl World {
             scenario,
             shape: None,
             lsn: 0,
+            binlog_position: None,
             bug,
             source_step_ratio: [0.3, 0.1, 0.05][seed as usize % 3],
             now_ms: 1_800_000_000_000,
@@ -102,8 +114,13 @@ impl World {
     pub(super) fn of_changing_rows(seed: u64) -> Self {
         let scenario = [Scenario::Truncates, Scenario::Placeholders, Scenario::Compaction][seed as usize / 12 % 3];
         let shape = Shape::ALL[seed as usize % Shape::ALL.len()];
-        let spec = shape.spec(scenario != Scenario::Compaction);
+        let mut spec = shape.spec(
+            scenario != Scenario::Compaction,
+            scenario == Scenario::Placeholders || seed % 8 < 4,
+        );
+        spec.definition.on_error = [OnError::Skip, OnError::Stop][seed as usize / 36 % 2];
         World {
+            binlog_position: (scenario == Scenario::Truncates && !seed.is_multiple_of(3)).then_some(1_000),
             scenario,
             shape: Some(shape),
             mapper: Mapper::from_spec(spec, KeyFormat::default(), VIEW_PARTITIONS as i32).unwrap(),
@@ -157,6 +174,10 @@ impl World {
             (86..90, _) => self.unreachable = self.rng.random_bool(0.6).then_some(partition as i32),
             (90.., Scenario::Compaction) => log.compact(self.now_ms - SOURCE_TOMBSTONE_MS - 3 * SLACK_MS),
             (90..92, _) if self.sources.len() < 4 => self.sources.push(SourceLog::default()),
+            (94.., Scenario::Truncates) if self.binlog_position.is_some() => {
+                self.binlog_position = Some(self.rng.random_range(0..1_000));
+                self.advance_time(1);
+            }
             (97.., Scenario::Retention) if self.views.iter().all(has_started) => {
                 let log = &mut self.sources[partition];
                 log.start = self.rng.random_range(log.start..=log.last_stable());
@@ -184,8 +205,12 @@ impl World {
     fn append(&mut self, partition: usize, key: u8, content: Content, is_transactional: bool) {
         let log = &mut self.sources[partition];
         self.lsn += 1;
+        self.binlog_position = self.binlog_position.map(|it| it + 1);
+        let is_late = self.mapper.definition().format == Format::Schema && self.lsn.is_multiple_of(16);
         log.entries.push(Entry {
             lsn: self.lsn,
+            binlog_position: self.binlog_position,
+            registered_ms: if is_late { self.now_ms + SCHEMA_DELAY_MS } else { 0 },
             key,
             content,
             // Coarse, so that there are ties.
@@ -222,6 +247,7 @@ impl World {
             60..80 => self.commit(index)?,
             80..88 => view.advance_tombstone_clock(self.now_ms),
             88..96 => self.coverage.dropped_tombstones += view.clean(self.now_ms),
+            96..98 if view.checkpoint.as_ref().is_some_and(has_stopped_at_record) => self.resume(index),
             _ => {
                 let released = view.published().map_or(Vec::new(), |it| next_offsets(&it));
                 let is_readable = view
@@ -234,6 +260,12 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    fn resume(&mut self, index: usize) {
+        let view = &mut self.views[index];
+        let next = view.checkpoint.as_ref().unwrap().resumed + 1;
+        self.coverage.resumes += u64::from(std::mem::replace(&mut view.resume, next) != next);
     }
 
     /// Fetches from the sources. Responses are delayed, and a partition may be fetched twice.
@@ -249,6 +281,7 @@ impl World {
                 max_batches: self.rng.random_range(0..8),
                 max_bytes: self.rng.random_range(1..1_000),
                 reads_aborted: self.bug == Some(DriverBug::AbortedApplied),
+                now_ms: self.now_ms,
             });
             leader.responses.push((share, self.now_ms + view.skew_ms));
         }
@@ -287,12 +320,23 @@ impl World {
             "the view has read uncommitted records".to_owned()
         })?;
         let may_stop = matches!(self.scenario, Scenario::Retention | Scenario::Compaction);
-        require(may_stop || checkpoint.stop.is_none(), || {
-            format!("it stopped: {:?}", checkpoint.stop)
-        })?;
+        let is_strict = self.mapper.definition().on_error == OnError::Stop;
+        require(
+            may_stop || checkpoint.stop.is_none() || (is_strict && has_stopped_at_record(checkpoint)),
+            || format!("it stopped: {:?}", checkpoint.stop),
+        )?;
+        require(
+            !is_strict || checkpoint.skipped + checkpoint.unfilled <= checkpoint.resumed as u64,
+            || "a record was skipped without a resume".to_owned(),
+        )?;
+        require(
+            self.mapper.spec().has_own_keys() || view.needless_tombstones.is_empty(),
+            || format!("the log names excluded keys: {:?}", view.needless_tombstones),
+        )?;
+        self.coverage.schema_waits += checkpoint.awaited_schemas.len() as u64;
         let is_truncating = checkpoint
-            .truncation
-            .is_some_and(|it| it.offset >= checkpoint.next_offset(it.partition));
+            .truncations()
+            .any(|it| it.offset >= checkpoint.next_offset(it.partition));
         self.coverage.partial_truncates += u64::from(is_truncating);
         // Compaction removes a record in favour of a later one, which may be beyond the checkpoint.
         if self.scenario == Scenario::Compaction || is_truncating {
@@ -331,13 +375,7 @@ impl World {
             require(!view.rows.keys().any(is_stored_twice), || {
                 "a row is shown and still has a state record".to_owned()
             })?;
-            let counts = |key| match shape {
-                Shape::BySourceKey => is_here(&format!("k{key}")),
-                _ => index == 0,
-            };
-            oracle::count(sources, checkpoint, |it| {
-                it.content == Content::Invalid && counts(it.key)
-            })
+            oracle::count(sources, checkpoint, |it| index == 0 && it.content == Content::Invalid)
         } else if self.scenario == Scenario::Windows {
             let sums = |row: Value| (row["count"].as_i64().unwrap(), row["sum_n"].as_i64().unwrap());
             let mut expected = oracle::windows(sources, checkpoint);
@@ -350,9 +388,7 @@ impl World {
             let row = |key| Some((format!("k{key}"), oracle::latest(sources, checkpoint, key)?));
             let expected: BTreeMap<_, _> = (0..KEYS).filter_map(row).filter(|(key, _)| is_here(key)).collect();
             require_equal(&rows.collect(), &expected)?;
-            oracle::count(sources, checkpoint, |it| {
-                it.content == Content::Invalid && is_here(&format!("k{}", it.key))
-            })
+            oracle::count(sources, checkpoint, |it| index == 0 && it.content == Content::Invalid)
         };
         if self.scenario == Scenario::Compaction {
             Ok(())
@@ -365,19 +401,26 @@ impl World {
     fn check_convergence(&mut self) -> Result<(), String> {
         self.unreachable = None;
         (0..self.sources.len()).for_each(|partition| self.append(partition, 0, Content::Commit, true));
-        self.advance_time(2 * SLACK_MS);
+        let is_late = self.mapper.definition().format == Format::Schema;
+        self.advance_time(if is_late { SCHEMA_DELAY_MS } else { 2 * SLACK_MS });
         let goal: Vec<_> = (0..)
             .zip(&self.sources)
             .map(|(it, log)| (it, log.entries.len() as i64))
             .collect();
         for index in 0..VIEW_PARTITIONS {
-            let is_done = |it: &Checkpoint| it.stop.is_some() || (it.is_built && it.has_reached(&goal));
+            let is_done = |it: &Checkpoint| match it.stop {
+                Some(_) => !has_stopped_at_record(it),
+                None => it.is_built && it.has_reached(&goal),
+            };
             let mut rounds = 0..1_000;
             while !self.views[index].checkpoint.as_ref().is_some_and(is_done) {
                 rounds.next().ok_or("the view does not catch up")?;
                 self.commit_all(index)?;
                 if self.views[index].leader.is_none() {
                     self.views[index].become_leader((&self.mapper, index), self.sources.len(), self.now_ms)?;
+                }
+                if self.views[index].checkpoint.as_ref().is_some_and(has_stopped_at_record) {
+                    self.resume(index);
                 }
                 self.advance_time(1);
                 self.pull(index);
@@ -390,6 +433,10 @@ impl World {
         }
         Ok(())
     }
+}
+
+fn has_stopped_at_record(checkpoint: &Checkpoint) -> bool {
+    checkpoint.stop.as_ref().is_some_and(|it| it.record.is_some())
 }
 
 fn next_offsets(checkpoint: &Checkpoint) -> Vec<(i32, i64)> {
@@ -410,6 +457,8 @@ impl std::ops::AddAssign for Coverage {
         self.failovers += other.failovers;
         self.partial_truncates += other.partial_truncates;
         self.stops += other.stops;
+        self.resumes += other.resumes;
+        self.schema_waits += other.schema_waits;
         self.dropped_tombstones += other.dropped_tombstones;
     }
 }

@@ -8,7 +8,7 @@ use model::json;
 use super::find_field;
 use super::logical::LogicalType;
 use super::schema::{Attributes, field_name, struct_fields};
-use super::time::MICROSECOND_DIGITS;
+use super::time::{MICROSECOND_DIGITS, Temporal};
 
 /// The registry writes Avro decimals with a larger scale as base64.
 const MAX_REGISTERED_SCALE: i32 = 38;
@@ -88,6 +88,14 @@ fn scalar(schema: &Attributes<'_>, encoding: Encoding) -> Option<Scalar> {
                 Scalar::Numeric(None)
             }
             Some(LogicalType::Json) if is_decoded => Scalar::Jsonb,
+            Some(LogicalType::Iso(kind) | LogicalType::Structured(kind)) if is_decoded => match kind {
+                Temporal::Date => Scalar::Date,
+                Temporal::Time => Scalar::Time(None),
+                Temporal::Timestamp => Scalar::Timestamp(None),
+                Temporal::ZonedTime => Scalar::Opaque("timetz"),
+                Temporal::ZonedTimestamp => Scalar::TimestampTz(None),
+                Temporal::Duration => Scalar::Interval,
+            },
             Some(LogicalType::Date) => Scalar::Date,
             Some(LogicalType::Time(digits)) => Scalar::Time(precision(digits)),
             Some(LogicalType::Timestamp(digits)) => Scalar::Timestamp(precision(digits)),
@@ -98,7 +106,6 @@ fn scalar(schema: &Attributes<'_>, encoding: Encoding) -> Option<Scalar> {
             ) {
                 ("time.ZonedTimestamp", _) => Scalar::TimestampTz(None),
                 ("time.IsoTimestamp", _) => Scalar::Timestamp(None),
-                ("time.IsoDate", _) => Scalar::Date,
                 ("time.ZonedTime", _) => Scalar::Opaque("timetz"),
                 ("time.MicroDuration" | "time.Interval", _) => Scalar::Interval,
                 ("data.Uuid", _) => Scalar::Uuid,

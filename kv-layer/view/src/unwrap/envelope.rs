@@ -32,6 +32,8 @@ struct ParsedSchema {
 pub(super) struct SchemaCache {
     /// The field of the payload that holds the row, unless the payload is the row.
     row_field: Option<&'static str>,
+    /// See [`Schema::parse`].
+    rewrites_readable_times: bool,
     seen: RwLock<Seen>,
 }
 
@@ -58,9 +60,10 @@ impl Envelope<'_> {
 }
 
 impl SchemaCache {
-    pub(super) fn new(row_field: Option<&'static str>) -> Self {
+    pub(super) fn new(row_field: Option<&'static str>, rewrites_readable_times: bool) -> Self {
         SchemaCache {
             row_field,
+            rewrites_readable_times,
             seen: RwLock::default(),
         }
     }
@@ -99,7 +102,7 @@ impl SchemaCache {
         let columns = row.as_ref().ok().and_then(|row| columns_of(row, Encoding::Decoded));
         let parsed = Arc::new(ParsedSchema {
             prefix,
-            row: row.and_then(Schema::parse),
+            row: row.and_then(|row| Schema::parse(row, self.rewrites_readable_times)),
             columns: columns.map(Arc::new),
         });
         let mut seen = self.seen.write().unwrap_or_else(PoisonError::into_inner);

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use model::columns::Columns;
 use model::json;
+use twox_hash::XxHash3_128;
 
 use super::envelope::{Envelope, SchemaCache};
 use super::schema::Attributes;
@@ -14,6 +15,10 @@ use crate::decoder::{SourceEvent, SourcePosition};
 
 /// The field with which Debezium's flattening transformations mark a delete.
 pub(crate) const DELETED_FIELD: &str = "__deleted";
+/// The fields that show a row to be a flattened change event.
+pub(crate) const CHANGE_MARKS: [&str; 2] = [DELETED_FIELD, "__op"];
+/// The size of the hash that identifies a table.
+const TABLE_HASH_BITS: u32 = 48;
 /// The bits of a MySQL position that hold the offset in its binlog file.
 const BINLOG_OFFSET_BITS: u32 = 40;
 
@@ -40,7 +45,7 @@ impl Unwrapper {
             envelope,
             version,
             applies_deleted_field: version >= 2 && envelope == Some(Unwrap::Connect),
-            value_schemas: SchemaCache::new((envelope == Some(Unwrap::Debezium)).then_some("after")),
+            value_schemas: SchemaCache::new((envelope == Some(Unwrap::Debezium)).then_some("after"), version >= 2),
             key_schemas: SchemaCache::default(),
             key_fields: OnceLock::new(),
             is_relational: AtomicBool::new(false),
@@ -49,7 +54,8 @@ impl Unwrapper {
 
     pub(crate) fn event(&self, value: &[u8]) -> Result<SourceEvent<'static>, UnwrapError> {
         let envelope = self.value_schemas.open(value).ok_or(UnwrapError::NotJson)?;
-        if envelope.payload == "null" || (self.applies_deleted_field && is_marked_deleted(envelope.payload)) {
+        if envelope.payload == "null" || (self.applies_deleted_field && is_marked_deleted(envelope.payload.as_bytes()))
+        {
             return Ok(SourceEvent::Delete);
         }
         if self.envelope == Some(Unwrap::Debezium) {
@@ -85,14 +91,16 @@ impl Unwrapper {
         self.is_relational.store(!is_mongodb, Relaxed);
         match json::string_lossy(operation).as_deref() {
             Some("c" | "r" | "u") if is_mongodb => {
-                let what = "`after`, which MongoDB omits for a document that was deleted since, or without \
-                            capture.mode=change_streams_update_full,";
+                let what = "`after`, which MongoDB always sends only with capture.mode=change_streams_update_full and \
+                            capture.mode.full.update.type=post_image,";
                 let document = mongodb::to_plain_json(after).ok_or(UnwrapError::NotAnObject(what))?;
-                self.row_event(what, document, envelope, position(&source))
+                self.row_event(what, document, envelope, position(&fields, &source))
             }
-            Some("c" | "r" | "u") => self.row_event("`after`", envelope.decode(after)?, envelope, position(&source)),
+            Some("c" | "r" | "u") => {
+                self.row_event("`after`", envelope.decode(after)?, envelope, position(&fields, &source))
+            }
             Some("d") => Ok(SourceEvent::Delete),
-            Some("t") => Ok(SourceEvent::Truncate(position(&source))),
+            Some("t") => Ok(SourceEvent::Truncate(position(&fields, &source))),
             Some("m") => Ok(SourceEvent::Ignore),
             _ => Err(UnwrapError::UnknownOperation),
         }
@@ -121,23 +129,42 @@ impl Unwrapper {
 }
 
 /// The mark is a string for relational databases, and a boolean for MongoDB.
-fn is_marked_deleted(row: &str) -> bool {
-    let fields = row.contains(DELETED_FIELD).then(|| json::members(row)).flatten();
+pub(crate) fn is_marked_deleted(row: &[u8]) -> bool {
     matches!(
-        find_field(&fields.unwrap_or_default(), DELETED_FIELD),
+        find_field(&fields_if_marked(row), DELETED_FIELD),
         Some("true" | r#""true""#)
     )
 }
 
-/// Reads the `source` block of PostgreSQL, Oracle or MySQL.
-fn position(source: &Attributes<'_>) -> SourcePosition {
+pub(crate) fn is_flattened_change(row: &[u8]) -> bool {
+    fields_if_marked(row)
+        .iter()
+        .any(|(name, _)| CHANGE_MARKS.contains(&&**name))
+}
+
+/// Parses a row only if it can have one of the [`CHANGE_MARKS`].
+fn fields_if_marked(row: &[u8]) -> Attributes<'_> {
+    let marked = str::from_utf8(row).ok().filter(|row| row.contains("\"__"));
+    marked.and_then(json::members).unwrap_or_default()
+}
+
+/// Reads a change event's `source` block. Log positions are those of PostgreSQL, Oracle, MySQL and MariaDB.
+fn position(event: &Attributes<'_>, source: &Attributes<'_>) -> SourcePosition {
     let text = |name| Some(find_field(source, name)?.trim_matches('"'));
     let number = |name| text(name)?.parse::<u64>().ok();
     let binlog = || {
         let file: u64 = text("file")?.rsplit_once('.')?.1.parse().ok()?;
         file.checked_mul(1 << BINLOG_OFFSET_BITS)?.checked_add(number("pos")?)
     };
+    let table = text("table").filter(|it| *it != "null").map(|table| {
+        // A PostgreSQL connector reads one database, which can get another name without a new topic.
+        let database = text("db").filter(|_| text("connector") != Some("postgresql"));
+        let parts = [text("name"), database, text("schema"), Some(table)].map(Option::unwrap_or_default);
+        (XxHash3_128::oneshot(parts.join("\0").as_bytes()) >> (u128::BITS - TABLE_HASH_BITS)) as u64
+    });
     SourcePosition {
+        table,
+        sent_ms: find_field(event, "ts_ms").and_then(|it| it.parse().ok()),
         log: number("lsn").or_else(|| number("scn")).or_else(binlog),
         time_ms: text("ts_ms").and_then(|it| it.parse().ok()),
     }

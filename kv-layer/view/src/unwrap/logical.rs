@@ -6,8 +6,8 @@ use std::borrow::Cow;
 
 use model::json;
 
-use super::time::{self, MICROSECOND_DIGITS, MILLISECOND_DIGITS, NANOSECOND_DIGITS};
-use super::{UnwrapError, decimal, find_field};
+use super::time::{self, MICROSECOND_DIGITS, MILLISECOND_DIGITS, NANOSECOND_DIGITS, Temporal};
+use super::{UnwrapError, decimal, find_field, structured};
 
 /// The `u32` payloads are the unit's number of fractional digits, such as 3 for milliseconds.
 #[derive(Debug, Clone, Copy)]
@@ -24,6 +24,10 @@ pub(super) enum LogicalType {
     Timestamp(u32),
     /// Milliseconds since 1970 in UTC.
     Instant,
+    /// Text from `time.precision.mode=isostring`.
+    Iso(Temporal),
+    /// A struct from `time.precision.mode=structured`.
+    Structured(Temporal),
     Json,
 }
 
@@ -45,6 +49,15 @@ impl LogicalType {
             "io.debezium.time.Timestamp" => LogicalType::Timestamp(MILLISECOND_DIGITS),
             "io.debezium.time.MicroTimestamp" => LogicalType::Timestamp(MICROSECOND_DIGITS),
             "io.debezium.time.NanoTimestamp" => LogicalType::Timestamp(NANOSECOND_DIGITS),
+            "io.debezium.time.IsoDate" => LogicalType::Iso(Temporal::Date),
+            "io.debezium.time.IsoTime" => LogicalType::Iso(Temporal::Time),
+            "io.debezium.time.IsoTimestamp" => LogicalType::Iso(Temporal::Timestamp),
+            "io.debezium.time.StructuredDate" => LogicalType::Structured(Temporal::Date),
+            "io.debezium.time.StructuredTime" => LogicalType::Structured(Temporal::Time),
+            "io.debezium.time.StructuredTimestamp" => LogicalType::Structured(Temporal::Timestamp),
+            "io.debezium.time.StructuredZonedTime" => LogicalType::Structured(Temporal::ZonedTime),
+            "io.debezium.time.StructuredZonedTimestamp" => LogicalType::Structured(Temporal::ZonedTimestamp),
+            "io.debezium.time.StructuredDuration" => LogicalType::Structured(Temporal::Duration),
             "io.debezium.data.Json" => LogicalType::Json,
             _ => return Ok(None),
         }))
@@ -68,6 +81,13 @@ impl LogicalType {
                 // In valid JSON these can only be whitespace. Tools print a row on one line.
                 let one_line = document.map(|text| text.replace(['\n', '\r', '\t'], " "));
                 return Ok(one_line.map_or(Cow::Borrowed(value), Cow::Owned));
+            }
+            LogicalType::Iso(kind) => {
+                let text = value.strip_prefix('"').and_then(|it| it.strip_suffix('"'));
+                time::without_zone(text.ok_or("a string")?, kind).to_owned()
+            }
+            LogicalType::Structured(kind) => {
+                structured::format(value, kind).ok_or("an object with the parts of a time")?
             }
             LogicalType::Date => time::format_date(integer()?),
             LogicalType::Time(digits) => time::format_time(integer()?, digits),

@@ -11,6 +11,7 @@ mod key;
 mod logical;
 mod mongodb;
 mod schema;
+mod structured;
 mod time;
 mod unavailable;
 
@@ -23,9 +24,8 @@ use crate::decoder::SourceEvent;
 #[doc(hidden)]
 pub use columns::registered_columns;
 pub(crate) use envelope::split as split_envelope;
-pub(crate) use event::{DELETED_FIELD, Unwrapper};
-pub use unavailable::fill_unavailable;
-pub(crate) use unavailable::has_placeholder;
+pub(crate) use event::{CHANGE_MARKS, DELETED_FIELD, Unwrapper, is_flattened_change, is_marked_deleted};
+pub(crate) use unavailable::{fill_unavailable, has_placeholder};
 
 /// The format of a source topic's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub enum Event {
     Row {
         /// A JSON object.
         json: Vec<u8>,
-        /// Whether the row needs [`fill_unavailable`].
+        /// Whether a field is Debezium's placeholder for an unchanged value.
         has_unavailable: bool,
     },
     /// The row was deleted.

@@ -36,8 +36,9 @@ pub(super) fn field_schema<'a>(schema: &'a str, name: &str) -> Result<&'a str, U
 }
 
 impl Schema {
-    pub(super) fn parse(schema: &str) -> Result<Self, UnwrapError> {
-        Self::from_attributes(&parse_attributes(schema)?, 0)
+    /// Times that Debezium sends as text or as structs are rewritten only on request: stored keys have them as they were sent.
+    pub(super) fn parse(schema: &str, rewrites_readable_times: bool) -> Result<Self, UnwrapError> {
+        Self::from_attributes(&parse_attributes(schema)?, rewrites_readable_times, 0)
     }
 
     /// Appends `value`, which is valid JSON, with its logical types decoded. `field` is for errors.
@@ -87,18 +88,24 @@ impl Schema {
         Ok(())
     }
 
-    fn from_attributes(schema: &Attributes<'_>, depth: usize) -> Result<Self, UnwrapError> {
+    fn from_attributes(
+        schema: &Attributes<'_>,
+        rewrites_readable_times: bool,
+        depth: usize,
+    ) -> Result<Self, UnwrapError> {
         if depth > MAX_DEPTH {
             return Err(UnwrapError::Schema("it is nested too deeply"));
         }
         if let Some(name) = find_field(schema, "name").and_then(json::string_lossy)
             && let Some(logical) = LogicalType::from_name(&name, find_field(schema, "parameters"))?
+            && (rewrites_readable_times || !matches!(logical, LogicalType::Iso(_) | LogicalType::Structured(_)))
         {
             return Ok(Schema::Logical(logical));
         }
         let inner = |name| {
             Self::from_attributes(
                 &parse_attributes(find_field(schema, name).unwrap_or("null"))?,
+                rewrites_readable_times,
                 depth + 1,
             )
         };
@@ -108,7 +115,7 @@ impl Schema {
                     let mut schemas = BTreeMap::new();
                     for field in struct_fields(schema)? {
                         let field = parse_attributes(field)?;
-                        let schema = Self::from_attributes(&field, depth + 1)?;
+                        let schema = Self::from_attributes(&field, rewrites_readable_times, depth + 1)?;
                         if !matches!(schema, Schema::Plain) {
                             schemas.insert(field_name(&field)?.into_owned(), schema);
                         }

@@ -18,6 +18,32 @@ const INFINITE_TICKS: i64 = 9_223_372_036_825_200_000;
 const NEGATIVE_INFINITE_TICKS: i64 = -9_223_372_036_832_400_000;
 const INFINITE_DAYS: i64 = 2_146_033_979;
 const NEGATIVE_INFINITE_DAYS: i64 = -2_147_472_691;
+/// As text, those values have these years, before or after the year 0.
+const INFINITE_YEARS: std::ops::RangeFrom<i64> = 5_877_611..;
+
+/// The kinds of values that Debezium sends as text or as structs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Temporal {
+    Date,
+    Time,
+    Timestamp,
+    ZonedTime,
+    ZonedTimestamp,
+    Duration,
+}
+
+/// Debezium appends `Z` to the text of values that have no zone, even to dates.
+pub(super) fn without_zone(text: &str, kind: Temporal) -> &str {
+    let (infinity, unsigned) = match text.strip_prefix('-') {
+        Some(unsigned) => ("-infinity", unsigned),
+        None => ("infinity", text),
+    };
+    let year = unsigned.split_once('-').and_then(|(year, _)| year.parse().ok());
+    match kind != Temporal::Time && year.is_some_and(|year: i64| INFINITE_YEARS.contains(&year)) {
+        true => infinity,
+        false => text.strip_suffix('Z').unwrap_or(text),
+    }
+}
 
 /// The date `days` after 1970-01-01.
 pub(super) fn format_date(days: i64) -> String {
@@ -40,6 +66,8 @@ pub(super) fn format_time(ticks: i64, digits: u32) -> String {
 /// The date and time `ticks` after 1970-01-01T00:00.
 pub(super) fn format_timestamp(ticks: i64, digits: u32, zone: &str) -> String {
     match ticks {
+        i64::MAX => "infinity".to_owned(),
+        i64::MIN => "-infinity".to_owned(),
         // In nanoseconds these are ordinary times, in 2262 and 1677.
         INFINITE_TICKS.. if digits != NANOSECOND_DIGITS => "infinity".to_owned(),
         ..=NEGATIVE_INFINITE_TICKS if digits != NANOSECOND_DIGITS => "-infinity".to_owned(),
@@ -55,7 +83,10 @@ fn format_finite_date(days: i64) -> String {
     // Databases have years beyond jiff's 9999.
     let date = EPOCH + days.rem_euclid(DAYS_PER_400_YEARS).days();
     let year = i64::from(date.year()) + 400 * days.div_euclid(DAYS_PER_400_YEARS);
-    let (month, day) = (date.month(), date.day());
+    format_civil_date(year, date.month().into(), date.day().into())
+}
+
+pub(super) fn format_civil_date(year: i64, month: i64, day: i64) -> String {
     match year {
         0..=9999 => format!("{year:04}-{month:02}-{day:02}"),
         _ => format!("{year:+07}-{month:02}-{day:02}"),

@@ -18,21 +18,22 @@ const PLACEHOLDER_ENCODINGS: [&str; 4] = [
 /// No form of the placeholder is longer, so large values are not parsed.
 const MAX_PLACEHOLDER_LEN: usize = 256;
 
-/// Replaces each placeholder in the row `new` with the same field of `old`. Also returns how many placeholders remain, because
-/// there is no old row, it lacks the field, or it has a placeholder there too.
-pub fn fill_unavailable(new: &[u8], old: Option<&[u8]>) -> (Vec<u8>, usize) {
+/// Replaces each placeholder in the row `new` with the same field of `old`. A field is left out if there is no old row, or if that
+/// lacks the field or has a placeholder there too. Also returns the names of those fields.
+pub(crate) fn fill_unavailable(new: &[u8], old: Option<&[u8]>) -> (Vec<u8>, Vec<String>) {
     let fields_of = |row| str::from_utf8(row).ok().and_then(json::members);
     let Some(fields) = fields_of(new) else {
-        return (new.to_vec(), 0);
+        return (new.to_vec(), Vec::new());
     };
     let old: BTreeMap<_, _> = old.and_then(fields_of).into_iter().flatten().collect();
-    let (mut row, mut missing) = (String::from("{"), 0);
+    let (mut row, mut missing) = (String::from("{"), Vec::new());
     for (name, mut value) in fields {
         if is_placeholder(value) {
-            match old.get(&name).filter(|old| !is_placeholder(old)) {
-                Some(old) => value = old,
-                None => missing += 1,
-            }
+            let Some(old) = old.get(&name).filter(|old| !is_placeholder(old)) else {
+                missing.push(name.to_string());
+                continue;
+            };
+            value = old;
         }
         push_field_name(&mut row, &name);
         row.push_str(value);

@@ -5,6 +5,8 @@
 
 mod derived;
 mod output;
+mod problem;
+mod source_row;
 mod upserts;
 
 use std::collections::VecDeque;
@@ -14,10 +16,11 @@ use bytes::{Buf, Bytes};
 use crate::checkpoint::MAX_RECENT_SKIPS;
 use crate::progress::Progress;
 use crate::{
-    CHECKPOINT_KEY, Change, ChangeKind, Checkpoint, Loss, Mapper, OnError, Paused, Position, Share, Skip, State, Stop,
-    ViewRecord,
+    AwaitedSchema, CHECKPOINT_KEY, Change, ChangeKind, Checkpoint, Loss, Mapper, Paused, Position, Share, Skip, State,
+    Stop, ViewRecord,
 };
 use output::Output;
+use problem::Problem;
 
 /// How often a checkpoint is written if the positions advance but no rows change.
 const PROGRESS_CHECKPOINT_INTERVAL_MS: i64 = 1_000;
@@ -96,8 +99,8 @@ impl Writer {
         Writer { view_partition, ..self }
     }
 
-    /// For a log that was restored or recovered, and may have lost rows that the source can no longer supply. Source partitions without
-    /// a position are read from offset 0, so that the view stops instead of being rebuilt from only the remaining records.
+    /// Reads source partitions without a position from offset 0, so that the view stops instead of being built from only the
+    /// remaining records. For a change stream, and for a log that was restored or recovered and may have lost rows.
     #[doc(hidden)]
     pub fn require_whole_source(&mut self) {
         let unread = self.draft.positions.iter_mut().filter(|p| **p == Position::EARLIEST);
@@ -122,6 +125,19 @@ impl Writer {
         self.progress[partition as usize].is_built
     }
 
+    /// Whether this source partition waits for a schema, so that the next request is likely to make no progress either.
+    pub fn awaits_schema(&self, partition: i32) -> bool {
+        self.draft.awaited_schemas.iter().any(|it| it.partition == partition)
+    }
+
+    /// Whether the view runs, and has all that the source had at this time or at the last fetch.
+    pub fn has_caught_up(&self, since_ms: i64) -> bool {
+        let has_no_lag = || !self.has_input() && self.progress.iter().all(|it| it.is_built) && self.lag_offsets() == 0;
+        self.draft.stop.is_none()
+            && self.draft.awaited_schemas.is_empty()
+            && (self.draft.caught_up_ms >= since_ms || has_no_lag())
+    }
+
     /// The total lag behind the source as of the last fetch.
     pub fn lag_offsets(&self) -> i64 {
         let lag = |(partition, progress): (i32, &Progress)| progress.last_stable - self.draft.next_offset(partition);
@@ -143,7 +159,7 @@ impl Writer {
     /// is nothing to write yet.
     pub fn fold(&mut self, context: FoldContext<'_>, emit: RecordSink<'_>) -> Result<Option<Batch>, Paused> {
         self.apply_metadata(context);
-        let checkpoint_bytes = 1024 + 32 * self.draft.positions.len();
+        let checkpoint_bytes = self.draft.estimated_bytes();
         let changes = Vec::from_iter(self.input.iter().map(|(share, _)| share.changes.clone()));
         let mut output = Output::new(
             context,
@@ -155,6 +171,7 @@ impl Writer {
             self.apply_queued_changes(context, &changes, &mut output)?;
             self.update_caught_up();
         }
+        self.forget_passed_records();
         self.assert_progress(&output);
         if output.is_empty() && !self.is_checkpoint_due(context) {
             return Ok(None);
@@ -192,13 +209,24 @@ impl Writer {
         }
         if context.resume > draft.resumed {
             draft.resumed = context.resume;
-            if let Some(stop) = draft.stop.take() {
-                draft.accepted = stop.record;
-                draft.accepts_loss = true;
-                draft.started_ms = context.now_ms;
+            let (stop, awaited) = (draft.stop.take(), std::mem::take(&mut draft.awaited_schemas));
+            if stop.is_some() || !awaited.is_empty() {
                 self.progress.fill(Progress::default());
             }
+            // A resume accepts only the problem that the view has reported.
+            match stop.map(|it| it.record) {
+                Some(Some(record)) => draft.accepted_records.push(record),
+                Some(None) => (draft.accepts_loss, draft.started_ms) = (true, context.now_ms),
+                None => draft.accepted_schemas.extend(awaited.iter().map(|it| it.id)),
+            }
         }
+    }
+
+    fn forget_passed_records(&mut self) {
+        let draft = &mut self.draft;
+        let is_unread = |partition: i32, offset: i64| draft.positions[partition as usize].next <= offset;
+        draft.awaited_schemas.retain(|it| is_unread(it.partition, it.offset));
+        draft.accepted_records.retain(|it| is_unread(it.0, it.1));
     }
 
     fn expire_windows(&mut self, context: FoldContext<'_>, output: &mut Output<'_>) {
@@ -219,7 +247,7 @@ impl Writer {
         changes: &'a [Bytes],
         output: &mut Output<'a>,
     ) -> Result<(), Paused> {
-        for mut rest in changes.iter().map(|bytes| &bytes[..]) {
+        'shares: for mut rest in changes.iter().map(|bytes| &bytes[..]) {
             let (mut share, requested_ms) = self
                 .input
                 .pop_front()
@@ -232,6 +260,9 @@ impl Writer {
                 self.stop(reason, None);
                 return Ok(());
             }
+            if share.loss.is_some() {
+                self.draft.awaited_schemas.retain(|it| it.partition != share.partition);
+            }
             while !rest.is_empty() {
                 let folded = share.changes.len() - rest.len();
                 let change = &Change::decode(&mut rest).map_err(undecodable_change_error)?;
@@ -240,7 +271,11 @@ impl Writer {
                     self.input.push_front((share, requested_ms));
                     return Ok(());
                 }
-                self.apply_change(context, (share.partition, change), output)?;
+                if change.kind != ChangeKind::UnknownSchema {
+                    self.apply_change(context, (share.partition, change), output)?;
+                } else if self.await_schema(share.partition, change)? {
+                    continue 'shares;
+                }
                 if self.draft.stop.is_some() {
                     return Ok(());
                 }
@@ -267,6 +302,26 @@ impl Writer {
         }
     }
 
+    /// Returns whether the source partition must wait at this record. It is skipped only after a resume.
+    fn await_schema(&mut self, partition: i32, change: &Change<'_>) -> Result<bool, Paused> {
+        let (id, offset) = (
+            change.value.try_into().map_err(undecodable_change_error)?,
+            change.offset,
+        );
+        let id = i32::from_be_bytes(id);
+        let is_accepted = self.draft.accepted_schemas.contains(&id);
+        let (awaited, record) = (&mut self.draft.awaited_schemas, AwaitedSchema { partition, offset, id });
+        match awaited.iter_mut().find(|it| it.partition == partition) {
+            _ if is_accepted => {}
+            Some(earlier) => *earlier = record,
+            None => awaited.push(record),
+        }
+        if is_accepted && self.view_partition == 0 {
+            self.count_skipped_record(partition, offset, format!("schema {id} is not registered"));
+        }
+        Ok(!is_accepted)
+    }
+
     /// Applies a change, or stops the view.
     fn apply_change<'a>(
         &mut self,
@@ -274,25 +329,32 @@ impl Writer {
         (partition, change): (i32, &Change<'a>),
         output: &mut Output<'a>,
     ) -> Result<(), Paused> {
-        let row = output.upserts.evaluate(partition, change)?;
-        let problem = match change.kind {
-            ChangeKind::Invalid | ChangeKind::InvalidRow => Some(String::from_utf8_lossy(change.value).into_owned()),
-            _ => row.as_ref().and_then(|row| row.contribution.as_ref().err().cloned()),
+        let (mapper, row) = (context.mapper, output.evaluate(partition, change)?);
+        if let Some(row) = &row {
+            self.draft.note_table(row.origin);
+        }
+        let Some(problem) = Problem::of(mapper, (partition, change), row.as_ref(), output, &self.draft)? else {
+            return output.apply(partition, change, row, &mut self.draft);
         };
-        let record = Some((partition, change.offset));
-        let reason = stop_reason(context, partition, change, problem.as_deref());
-        if let Some(reason) = reason.filter(|_| self.draft.accepted != record) {
-            self.stop(reason, record);
+        let (definition, offset) = (mapper.definition(), change.offset);
+        if let Some(cause) = problem.stop_cause(definition.on_error)
+            && !self.draft.accepted_records.contains(&(partition, offset))
+        {
+            let reason = format!("{}-{partition} at offset {offset}: {cause}", definition.source);
+            self.stop(reason, Some((partition, offset)));
             return Ok(());
         }
         // If every partition gets the change, only the first counts it.
-        if self.view_partition == 0 || !context.mapper.spec().retracts() {
-            self.draft.unfilled += row.as_ref().map_or(0, |row| row.unfilled as u64);
-            if let Some(reason) = problem {
-                self.count_skipped_record(partition, change.offset, reason);
-            }
+        let is_broadcast = mapper.spec().retracts() || (row.is_none() && change.kind != ChangeKind::InvalidRow);
+        match &problem {
+            _ if is_broadcast && self.view_partition != 0 => {}
+            Problem::Unfilled(fields, _) => self.draft.unfilled += *fields as u64,
+            _ => self.count_skipped_record(partition, offset, problem.reason().to_owned()),
         }
-        output.apply(partition, change, row, &mut self.draft)
+        match problem {
+            Problem::KeyConflict => Ok(()),
+            _ => output.apply(partition, change, row, &mut self.draft),
+        }
     }
 
     /// Describes the data loss that would make the view incorrect if it applied this share, if any.
@@ -301,7 +363,13 @@ impl Writer {
         let (source, partition, from) = (&definition.source, share.partition, share.from.next.max(0));
         let compacted = context.source_tombstone_ms.filter(|_| share.has_gaps);
         let lag_ms = context.now_ms - self.draft.complete_until_ms();
+        let may_miss_deletes = from > 0 || (share.from != Position::EARLIEST && self.draft.is_built);
         let cause = match (share.loss, compacted) {
+            (Some(Loss::Deleted), _) if from == 0 && definition.unwrap.is_some() => format!(
+                "offsets 0 to {} were deleted before the view read them, so it would lack rows: have the connector take a new \
+                 snapshot before you resume",
+                share.next.next - 1
+            ),
             (Some(Loss::Deleted), _) => {
                 format!(
                     "offsets {from} to {} were deleted before the view read them",
@@ -316,7 +384,7 @@ impl Writer {
             (None, Some(_)) if context.mapper.spec().check_source(true).is_err() => {
                 format!("compaction removed records after offset {from} before the view read them")
             }
-            (None, Some(tombstone_ms)) if lag_ms > tombstone_ms && share.from != Position::EARLIEST => format!(
+            (None, Some(tombstone_ms)) if lag_ms > tombstone_ms && may_miss_deletes => format!(
                 "the view lagged by more than the source's delete.retention.ms, so compaction may have removed deletes after offset {from}"
             ),
             (None, _) => return None,
@@ -346,6 +414,7 @@ impl Writer {
         if let Some(Some(caught_up_ms)) = self.progress.iter().map(|p| p.caught_up_ms).min() {
             self.draft.caught_up_ms = self.draft.caught_up_ms.max(caught_up_ms);
             self.draft.accepts_loss = false;
+            self.draft.accepted_schemas.clear();
         }
     }
 
@@ -354,11 +423,20 @@ impl Writer {
             return true;
         };
         let (draft, age_ms) = (&self.draft, (context.now_ms - written_ms).abs());
-        let state = |c: &Checkpoint| (c.is_built, c.stop.is_some(), c.resumed, c.accepts_loss);
+        let state = |c: &Checkpoint| {
+            (
+                c.is_built,
+                c.stop.is_some(),
+                c.resumed,
+                c.accepts_loss,
+                c.accepted_schemas.len(),
+            )
+        };
         // The next leader compares the caught-up time with the source's `delete.retention.ms`.
         let idle_ms = context.source_tombstone_ms.map_or(i64::MAX, |ms| ms / 4);
         let idle_ms = idle_ms.clamp(PROGRESS_CHECKPOINT_INTERVAL_MS, IDLE_CHECKPOINT_INTERVAL_MS);
         state(draft) != state(written)
+            || draft.awaited_schemas != written.awaited_schemas
             || (draft.positions != written.positions
                 && (context.is_awaited || age_ms >= PROGRESS_CHECKPOINT_INTERVAL_MS))
             || draft.caught_up_ms - written.caught_up_ms >= idle_ms
@@ -367,20 +445,4 @@ impl Writer {
 
 fn undecodable_change_error(error: impl std::fmt::Display) -> Paused {
     Paused(format!("cannot decode a change from the source's leader: {error}"))
-}
-
-/// Returns the reason if this change must stop the view.
-fn stop_reason(context: FoldContext<'_>, partition: i32, change: &Change<'_>, problem: Option<&str>) -> Option<String> {
-    let definition = context.mapper.definition();
-    let cause = match change.kind {
-        ChangeKind::Truncate if !context.mapper.keeps_entries => {
-            "the source table was truncated, and the view still has its rows".to_owned()
-        }
-        _ if definition.on_error == OnError::Stop => format!("invalid record: {}", problem?),
-        _ => return None,
-    };
-    Some(format!(
-        "{}-{partition} at offset {}: {cause}",
-        definition.source, change.offset
-    ))
 }

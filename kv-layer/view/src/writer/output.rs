@@ -5,12 +5,13 @@ use std::collections::HashMap;
 
 use foldhash::fast::RandomState;
 
-use super::upserts::{SourceRow, Upserts};
+use super::source_row::SourceRow;
+use super::upserts::Upserts;
 use super::{Batch, FoldContext, RecordSink, undecodable_change_error};
 use crate::entry::Member;
+use crate::pseudonym::PSEUDONYM_BYTES;
 use crate::stamp::Stamp;
 use crate::tally::{AggregateInput, Tally};
-use crate::unwrap::fill_unavailable;
 use crate::varint::get_bytes;
 use crate::{Change, ChangeKind, Checkpoint, Paused, ViewRecord};
 
@@ -81,6 +82,27 @@ impl<'a> Output<'a> {
         }
     }
 
+    /// The row that a change puts, unless the mapper has already filtered it.
+    pub(super) fn evaluate(&self, partition: i32, change: &Change<'a>) -> Result<Option<SourceRow<'a>>, Paused> {
+        let mapper = self.context.mapper;
+        let previous = || match self.get(change.key) {
+            _ if mapper.keeps_entries => self.upserts.row(change.key),
+            Some(Row::Latest(_, value)) => Ok(value.as_deref().map(<[u8]>::to_vec)),
+            _ => Ok((self.context.read_row)(change.key)?.map(Vec::from)),
+        };
+        SourceRow::of(mapper, (partition, change), previous)
+    }
+
+    /// Whether a record from another source partition overrules this change.
+    pub(super) fn is_stale(&self, partition: i32, change: &Change<'_>) -> Result<bool, Paused> {
+        let current = match self.context.mapper.keeps_entries {
+            true => self.upserts.current(change.key)?.0,
+            false => self.stamp(change.key),
+        };
+        let timestamp = change.timestamp;
+        Ok(Stamp { timestamp, partition }.supersede(current).is_none())
+    }
+
     /// Applies a change from a source partition, and updates the counters in `draft`.
     pub(super) fn apply(
         &mut self,
@@ -92,17 +114,24 @@ impl<'a> Output<'a> {
         let (mapper, timestamp) = (self.context.mapper, change.timestamp);
         let stamp = Stamp { timestamp, partition };
         match change.kind {
-            ChangeKind::Invalid | ChangeKind::Truncate => Ok(()),
+            ChangeKind::Invalid | ChangeKind::Incompatible | ChangeKind::UnknownSchema | ChangeKind::Truncate => Ok(()),
             ChangeKind::Add if mapper.definition().version < 2 => self.add_to_tally(change, draft),
             ChangeKind::Add => self.add_to_totals(change, draft),
             _ if mapper.keeps_entries => self.upserts.replace((change.key, stamp), row, draft, &mut self.budget),
-            _ => self.replace_latest_value(stamp, change, draft),
+            _ => {
+                self.replace_latest_value(stamp, change, row);
+                Ok(())
+            }
         }
     }
 
     pub(super) fn finish(self, emit: RecordSink<'_>) -> Result<Batch, Paused> {
-        let measures = &self.context.mapper.measures;
+        let FoldContext { mapper, state, .. } = self.context;
+        let measures = &mapper.measures;
         for (key, row) in &self.rows {
+            let is_excluded = || matches!(row, Row::Latest(_, None)) && !state.shows(key);
+            let pseudonym = mapper.pseudonyms.filter(|_| is_excluded()).map(|it| it.state_key(key));
+            let key = pseudonym.as_ref().map_or(*key, |it| &it[..]);
             let mut emit = |value: Option<&[u8]>, header: Option<&[u8]>| emit(ViewRecord { key, value, header });
             match row {
                 Row::Latest(stamp, value) => emit(value.as_deref(), Some(&stamp.encode())),
@@ -119,46 +148,25 @@ impl<'a> Output<'a> {
         })
     }
 
-    fn replace_latest_value(
-        &mut self,
-        stamp: Stamp,
-        change: &Change<'a>,
-        draft: &mut Checkpoint,
-    ) -> Result<(), Paused> {
-        let current = match self.get(change.key) {
+    fn stamp(&self, key: &[u8]) -> Option<Stamp> {
+        match self.get(key) {
             Some(Row::Latest(stamp, _)) => Some(*stamp),
-            _ => self.context.state.stamp(change.key),
-        };
+            _ => self.context.state.stamp(key),
+        }
+    }
+
+    fn replace_latest_value(&mut self, stamp: Stamp, change: &Change<'a>, filled: Option<SourceRow<'a>>) {
+        let current = self.stamp(change.key);
         let Some(stamp) = stamp.supersede(current) else {
-            return Ok(());
+            return;
         };
         assert!(Some(stamp) >= current, "a key's highest timestamp moved back");
-        let value = match change.kind {
-            ChangeKind::Put => Some(change.value.into()),
-            ChangeKind::PutPartial => self.fill_placeholders(change, draft)?.map(Cow::Owned),
-            _ => None,
+        let value = match filled {
+            Some(row) => matches!(row.contribution, Ok(Some(_))).then_some(row.json),
+            None => (change.kind == ChangeKind::Put).then(|| change.value.into()),
         };
         self.budget.grows |= current.is_none();
         self.put(change.key, Row::Latest(stamp, value));
-        Ok(())
-    }
-
-    /// Replaces Debezium's placeholders from the current row, and then applies the filter.
-    fn fill_placeholders(&self, change: &Change<'a>, draft: &mut Checkpoint) -> Result<Option<Vec<u8>>, Paused> {
-        let old = match self.get(change.key) {
-            Some(Row::Latest(_, value)) => value.clone(),
-            _ => (self.context.read_row)(change.key)?.map(|row| Cow::Owned(row.into())),
-        };
-        let (row, unfilled) = fill_unavailable(change.value, old.as_deref());
-        draft.unfilled += unfilled as u64;
-        let mapper = self.context.mapper;
-        match mapper.passes_filter(&row, &mapper.types.declared) {
-            Ok(passes) => Ok(passes.then_some(row)),
-            Err(_) => {
-                draft.skipped += 1;
-                Ok(None)
-            }
-        }
     }
 
     fn add_to_totals(&mut self, change: &Change<'a>, draft: &mut Checkpoint) -> Result<(), Paused> {
@@ -213,6 +221,8 @@ impl<'a> Output<'a> {
     }
 
     fn estimate_record_size(&self, key: &[u8], value_len: usize) -> usize {
-        key.len() + value_len + RECORD_OVERHEAD_BYTES + self.context.mapper.measures.len() * BYTES_PER_MEASURE
+        let mapper = self.context.mapper;
+        let key_len = key.len().max(mapper.pseudonyms.map_or(0, |_| PSEUDONYM_BYTES));
+        key_len + value_len + RECORD_OVERHEAD_BYTES + mapper.measures.len() * BYTES_PER_MEASURE
     }
 }

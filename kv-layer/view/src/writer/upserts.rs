@@ -9,14 +9,15 @@ use foldhash::fast::RandomState;
 
 use super::derived::DerivedRows;
 use super::output::{Budget, RECORD_OVERHEAD_BYTES};
+use super::source_row::{SourceRow, split_origin};
 use super::{FoldContext, RecordSink};
-use crate::entry::{Entry, Member, Origin, decode_claim, encode_claim};
+use crate::entry::{Entry, Member, decode_claim, encode_claim};
 use crate::mapper::Contribution;
+use crate::pseudonym::PSEUDONYM_BYTES;
 use crate::stamp::Stamp;
 use crate::state::state_key;
-use crate::unwrap::{fill_unavailable, has_placeholder};
-use crate::varint::{get_bytes, put_bytes};
-use crate::{Change, ChangeKind, Checkpoint, FormatError, Paused, ViewRecord};
+use crate::varint::put_bytes;
+use crate::{Change, Checkpoint, FormatError, Paused, State, ViewRecord};
 
 pub(super) struct Upserts<'a> {
     context: FoldContext<'a>,
@@ -37,15 +38,6 @@ struct Changed<'a> {
     is_match: bool,
 }
 
-/// A source row whose placeholders are filled, and what it contributes.
-pub(super) struct SourceRow<'a> {
-    origin: Origin,
-    json: Cow<'a, [u8]>,
-    pub(super) unfilled: usize,
-    /// `None` if it does not meet the condition. The error says why the row is invalid.
-    pub(super) contribution: Result<Option<Contribution>, String>,
-}
-
 impl<'a> Upserts<'a> {
     pub(super) fn new(context: FoldContext<'a>, view_partition: i32) -> Self {
         Upserts {
@@ -57,26 +49,13 @@ impl<'a> Upserts<'a> {
         }
     }
 
-    /// The row that a change puts, if the view keeps entries.
-    pub(super) fn evaluate(&self, partition: i32, change: &Change<'a>) -> Result<Option<SourceRow<'a>>, Paused> {
-        let mapper = self.context.mapper;
-        if !mapper.keeps_entries || !matches!(change.kind, ChangeKind::Put | ChangeKind::PutPartial) {
-            return Ok(None);
-        }
-        let (origin, mut row) = split_origin(partition, change)?;
-        let types = mapper.types.get(get_bytes(&mut row)?)?;
-        let (mut json, mut unfilled) = (Cow::Borrowed(row), 0);
-        // An aggregate may not use the field that was omitted.
-        if change.kind == ChangeKind::PutPartial && str::from_utf8(row).is_ok_and(has_placeholder) {
-            let filled = fill_unavailable(row, self.row(change.key)?.as_deref());
-            (json, unfilled) = (filled.0.into(), filled.1);
-        }
-        Ok(Some(SourceRow {
-            contribution: mapper.contribution(change.timestamp, &json, &types),
-            origin,
-            json,
-            unfilled,
-        }))
+    /// A source key's stamp, and its entry if it has a row.
+    pub(super) fn current(&self, key: &[u8]) -> Result<(Option<Stamp>, Option<Entry<'_>>), Paused> {
+        current(
+            self.context.state,
+            key,
+            self.positions.get(key).map(|index| &self.changed[*index]),
+        )
     }
 
     /// Replaces a source key's row, or deletes it if there is no `row`, unless a record stamped so is stale.
@@ -88,16 +67,11 @@ impl<'a> Upserts<'a> {
         budget: &mut Budget,
     ) -> Result<(), Paused> {
         let (state, position) = (self.context.state, self.positions.get(key).copied());
-        let (current, old) = match position.map(|index| &self.changed[index]) {
-            Some(Changed { header, row: None, .. }) => (Some(Stamp::decode(header)?), None),
-            Some(Changed { header, .. }) => (None, Some(Entry::decode(header)?)),
-            None => (state.stamp(key), state.entry(key)),
-        };
-        let current = current.or(old.map(|entry| entry.stamp));
+        let (current, old) = current(state, key, position.map(|index| &self.changed[index]))?;
         let Some(highest) = stamp.supersede(current) else {
             return Ok(());
         };
-        let row = row.filter(|row| !draft.truncation.is_some_and(|at| row.origin.precedes(at)));
+        let row = row.filter(|row| !draft.is_truncated(row.origin));
         budget.grows |= current.is_none() || (old.is_none() && row.is_some());
         if let Some(member) = old
             .and_then(|it| it.member)
@@ -135,6 +109,7 @@ impl<'a> Upserts<'a> {
         }
         let row_bytes = changed.row.as_deref().map_or(0, <[u8]>::len);
         budget.bytes += RECORD_OVERHEAD_BYTES + 2 * key.len() + changed.header.len() + row_bytes;
+        budget.bytes += self.context.mapper.pseudonyms.map_or(0, |_| PSEUDONYM_BYTES);
         match position {
             Some(index) => self.changed[index] = changed,
             None => {
@@ -145,7 +120,7 @@ impl<'a> Upserts<'a> {
         Ok(())
     }
 
-    /// Deletes as many of the rows that precede a truncate as fit in the batch, from the source key `cursor` on.
+    /// Deletes as many of the rows that a truncate removes as fit in the batch, from the source key `cursor` on.
     /// Returns whether none remain.
     pub(super) fn truncate(
         &mut self,
@@ -159,10 +134,12 @@ impl<'a> Upserts<'a> {
             return Ok(false);
         }
         let (origin, _) = split_origin(partition, change)?;
-        let latest = draft.truncation.filter(|it| origin.precedes(*it)).unwrap_or(origin);
-        draft.truncation = Some(latest);
+        let latest = draft.add_truncation(origin);
         let (state, start) = (self.context.state, std::mem::take(cursor));
-        for (key, entry) in state.entries_from(&start).filter(|it| it.1.origin.precedes(latest)) {
+        for (key, entry) in state
+            .entries_from(&start)
+            .filter(|it| it.1.origin.is_removed_by(latest))
+        {
             if !budget.fits(RECORD_OVERHEAD_BYTES + key.len()) {
                 *cursor = key.to_vec();
                 return Ok(false);
@@ -207,28 +184,35 @@ impl<'a> Upserts<'a> {
     }
 
     /// An entry is on its key's row if the view shows that, and otherwise on a state record. The tombstone of the
-    /// other record comes first, because the last one decides the state.
+    /// other record comes first, because the last one decides the state. A key that is not shown gets no tombstone.
     fn emit_entry(&self, changed: &Changed<'_>, emit: RecordSink<'_>) {
-        let (spec, header) = (self.context.mapper.spec(), Some(&changed.header[..]));
+        let (FoldContext { mapper, state, .. }, header) = (self.context, Some(&changed.header[..]));
         let mut emit = |key: &[u8], value: Option<&[u8]>| emit(ViewRecord { key, value, header });
-        let (key, row) = (changed.key, changed.row.as_deref());
+        let (spec, key, row) = (mapper.spec(), changed.key, changed.row.as_deref());
         // A JSON array is not a row, so no table shows it, not even a copy of the view.
         let hidden = || row.map(|row| [b"[", row, b"]"].concat());
         if spec.retracts() {
             emit(&state_key(key), hidden().as_deref());
-        } else if spec.has_state_records() && row.is_some() && !changed.is_match {
-            emit(key, None);
-            emit(&state_key(key), hidden().as_deref());
-        } else {
-            if spec.has_state_records() && self.context.state.state_record_offset(&state_key(key)).is_some() {
+        } else if changed.is_match {
+            if spec.has_state_records() && state.state_record_offset(&state_key(key)).is_some() {
                 emit(&state_key(key), None);
             }
-            emit(key, row.filter(|_| changed.is_match));
+            emit(key, row);
+        } else if spec.has_state_records() {
+            if state.shows(key) {
+                emit(key, None);
+            }
+            emit(&state_key(key), hidden().as_deref());
+        } else {
+            match mapper.pseudonyms.filter(|_| !state.shows(key)) {
+                Some(pseudonyms) => emit(&pseudonyms.state_key(key), None),
+                None => emit(key, None),
+            }
         }
     }
 
     /// A source key's current row.
-    fn row(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Paused> {
+    pub(super) fn row(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Paused> {
         if let Some(index) = self.positions.get(key) {
             return Ok(self.changed[*index].row.as_deref().map(<[u8]>::to_vec));
         }
@@ -255,8 +239,15 @@ impl<'a> Upserts<'a> {
     }
 }
 
-fn split_origin<'a>(partition: i32, change: &Change<'a>) -> Result<(Origin, &'a [u8]), FormatError> {
-    let mut rest = change.value;
-    let origin = Origin::decode(&mut rest)?;
-    Ok((Origin { partition, ..origin }, rest))
+fn current<'s>(
+    state: &'s State,
+    key: &[u8],
+    changed: Option<&'s Changed<'_>>,
+) -> Result<(Option<Stamp>, Option<Entry<'s>>), Paused> {
+    let entry = match changed {
+        Some(Changed { header, row: None, .. }) => return Ok((Some(Stamp::decode(header)?), None)),
+        Some(Changed { header, .. }) => Some(Entry::decode(header)?),
+        None => state.entry(key),
+    };
+    Ok((entry.map(|it| it.stamp).or_else(|| state.stamp(key)), entry))
 }

@@ -34,7 +34,7 @@ fn decimal(scale: i32) -> String {
 
 fn fill(new: &str, old: Option<&str>) -> (String, usize) {
     let (row, missing) = fill_unavailable(new.as_bytes(), old.map(str::as_bytes));
-    (String::from_utf8(row).unwrap(), missing)
+    (String::from_utf8(row).unwrap(), missing.len())
 }
 
 #[test]
@@ -143,7 +143,8 @@ fn times_are_iso_8601() {
         (debezium, "NanoTime", 1, "00:00:00.000000001"),
         (debezium, "Timestamp", -1, "1969-12-31T23:59:59.999"),
         (debezium, "MicroTimestamp", 9_223_372_036_825_200_000, "infinity"),
-        (debezium, "NanoTimestamp", i64::MIN, "1677-09-21T00:12:43.145224192"),
+        (debezium, "NanoTimestamp", i64::MIN + 1, "1677-09-21T00:12:43.145224193"),
+        (debezium, "NanoTimestamp", i64::MIN, "-infinity"),
     ] {
         let attributes = format!(r#""type":"int64","name":"{package}.{name}""#);
         assert_eq!(field(&attributes, &value.to_string()), Ok(format!("\"{expected}\"")));
@@ -198,7 +199,7 @@ fn placeholders_are_filled_or_counted() {
     );
     assert_eq!(fill(new, Some(r#"{"a":"x"}"#)).1, 1);
     for old in [None, Some(new), Some("not JSON")] {
-        assert_eq!(fill(new, old), (new.to_owned(), 2));
+        assert_eq!(fill(new, old), (r#"{"z":2}"#.to_owned(), 2));
     }
     let similar = r#"{"a":"__debezium_unavailable_value!","b":["__debezium_unavailable_value","x"]}"#;
     assert_eq!(fill(similar, Some(r#"{"a":1,"b":2}"#)), (similar.to_owned(), 0));

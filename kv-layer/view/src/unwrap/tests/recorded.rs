@@ -53,10 +53,10 @@ fn every_form_of_the_placeholder_is_filled() {
         else {
             panic!("no placeholder was found");
         };
-        assert_eq!(fill_unavailable(&json, None).1, columns.len());
+        assert_eq!(fill_unavailable(&json, None).1, columns);
         let (filled, missing) = fill_unavailable(&json, Some(old.as_bytes()));
         let filled: Value = serde_json::from_slice(&filled).unwrap();
-        assert_eq!((&filled["n"], missing), (&json!(2), 0));
+        assert_eq!((&filled["n"], missing.len()), (&json!(2), 0));
         assert!(columns.iter().all(|column| filled[column] == "kept"), "{filled}");
     }
 }
