@@ -135,7 +135,7 @@ fn describe(group: &ClassicGroup) -> DescribedGroup {
             .with_client_id(str_bytes(&member.client_id))
             .with_client_host(str_bytes(&member.client_host))
             .with_member_metadata(protocol.map(|_| member.metadata(protocol)).unwrap_or_default())
-            .with_member_assignment(member.assignment.clone())
+            .with_member_assignment(protocol.map(|_| member.assignment.clone()).unwrap_or_default())
     };
     DescribedGroup::default()
         .with_group_state(StrBytes::from_static_str(group.state().name()))

@@ -188,7 +188,12 @@ impl Shard {
 
 /// Converts a response into an error response, because the append that it waited for has failed.
 pub(crate) fn failure_response(response: Response, error: ResponseError) -> Response {
-    let error = append_error(error);
+    let error = match (error, &response) {
+        (ResponseError::MessageTooLarge | ResponseError::RecordListTooLarge, Response::OffsetCommit(_)) => {
+            ResponseError::InvalidCommitOffsetSize
+        }
+        _ => append_error(error),
+    };
     let code = error.code();
     match response {
         Response::JoinGroup(_) => Response::JoinGroup(JoinGroupResponse::default().with_error_code(code)),

@@ -31,12 +31,13 @@ pub(crate) fn group_by_topic_with_names(
     topics.filter_map(|(id, partitions)| Some((id, &*image.topic_by_id(id)?.name, partitions)))
 }
 
-/// Converts topic names to ids and sorts the partitions. Omits deleted topics.
+/// Converts topic names to ids and sorts the partitions. Omits those that do not exist.
 pub(crate) fn resolve_topic_ids(topics: &[(&str, Vec<i32>)], image: &Image) -> Vec<TopicPartition> {
     let mut found = Vec::new();
     for (name, partitions) in topics {
         if let Some(topic) = image.topic(name) {
-            found.extend(partitions.iter().map(|&partition| (topic.id, partition)));
+            let existing = partitions.iter().filter(|&&index| topic.partition(index).is_some());
+            found.extend(existing.map(|&partition| (topic.id, partition)));
         }
     }
     found.sort_unstable();

@@ -16,7 +16,7 @@ use node::{Isolation, Node, Partition};
 #[derive(Debug, Clone, Copy)]
 pub struct DeadLetterOptions<'a> {
     pub group: &'a str,
-    /// Whether to copy the original key and value.
+    /// Whether to copy the original key, value and headers.
     pub copies: bool,
     /// No more dead letters are added after the batch exceeds this size.
     pub max_bytes: usize,
@@ -133,9 +133,17 @@ fn push_dead_letter(
         ("__dlq.errors.delivery.count", &count),
         ("__dlq.errors.message", message),
     ];
-    let (key, value) = copy.map(|record| (record.key, record.value)).unwrap_or_default();
-    let headers = headers.map(|(name, text)| (name, Some(text.as_bytes())));
-    batch.push(options.now_ms, key.as_deref(), value.as_deref(), &headers);
+    let (key, value, original) = copy.map(|it| (it.key, it.value, it.headers)).unwrap_or_default();
+    let names: Vec<_> = original.iter().map(|it| String::from_utf8_lossy(&it.key)).collect();
+    let copied = names
+        .iter()
+        .zip(&original)
+        .map(|(name, it)| (&**name, it.value.as_deref()));
+    let mut all: Vec<_> = copied
+        .filter(|(name, _)| headers.iter().all(|(own, _)| own != name))
+        .collect();
+    all.extend(headers.map(|(name, text)| (name, Some(text.as_bytes()))));
+    batch.push(options.now_ms, key.as_deref(), value.as_deref(), &all);
 }
 
 // Aliases kept for API compatibility.

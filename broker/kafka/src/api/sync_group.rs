@@ -26,11 +26,15 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             .and_then(|coordinator| coordinator.call(|shard, token, now| shard.sync_group(token, &body, now)))
     };
     respond_detached(&request.header, answer, |answer| {
-        let response = match answer {
+        let mut response = match answer {
             Ok(Response::SyncGroup(response)) => response,
             Ok(other) => unreachable!("unexpected response to SyncGroup: {other:?}"),
             Err(error) => SyncGroupResponse::default().with_error_code(error.code()),
         };
+        // Classic clients treat this error as fatal in a SyncGroup response.
+        if response.error_code == ResponseError::CoordinatorLoadInProgress.code() {
+            response.error_code = ResponseError::RebalanceInProgress.code();
+        }
         let failed = response.error_code != 0;
         (response, failed)
     })

@@ -31,7 +31,7 @@ pub(crate) fn prepare_or_complete(group: &mut ClassicGroup, runtime: &mut Runtim
 /// Starts a rebalance. The group must not be in PreparingRebalance.
 pub(crate) fn prepare(group: &mut ClassicGroup, runtime: &mut Runtime, reason: &str) -> Option<AppendId> {
     if group.state() == State::CompletingRebalance {
-        sync::reset_assignment(group, runtime, ResponseError::RebalanceInProgress);
+        sync::fail_syncs(group, runtime, ResponseError::RebalanceInProgress);
     }
     group.pending_syncs.clear();
     group.assignment_append = None;

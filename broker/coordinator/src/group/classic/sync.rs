@@ -134,7 +134,7 @@ pub(crate) fn assignment_stored(
     }
     match result {
         Err(error) => {
-            reset_assignment(group, runtime, error);
+            fail_syncs(group, runtime, error);
             rebalance::prepare(group, runtime, "the assignment could not be stored");
             group.store_failed = true;
         }
@@ -153,13 +153,9 @@ pub(crate) fn assignment_stored(
     }
 }
 
-/// Clears the assignment, and fails the pending SyncGroup requests with `error`.
-pub(crate) fn reset_assignment(group: &mut ClassicGroup, runtime: &mut Runtime, error: ResponseError) {
+/// Fails the pending SyncGroup requests with `error`. Members keep their last assignments, which cooperative ones still consume.
+pub(crate) fn fail_syncs(group: &mut ClassicGroup, runtime: &mut Runtime, error: ResponseError) {
     for member_id in group.member_ids() {
-        if let Some(member) = group.member_mut(&member_id) {
-            member.assignment = Bytes::new();
-            member.update_memory_charge();
-        }
         complete_sync(group, runtime, &member_id, error_response(error));
     }
 }

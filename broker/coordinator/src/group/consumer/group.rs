@@ -30,7 +30,7 @@ pub(crate) type ConsumerGroup = AssignedGroup<ConsumerData>;
 #[derive(Debug, Default)]
 pub(crate) struct ConsumerData {
     static_members: BTreeMap<Arc<str>, Arc<str>>,
-    /// Owner count per partition. Exceeds one only if a classic group's leader assigned a partition twice.
+    /// Owner count per partition. Exceeds one only after an upgrade, if several classic members had the partition.
     owners: HashMap<TopicPartition, u32>,
     classic_members: usize,
     classic_protocols: BTreeMap<Arc<str>, usize>,
@@ -180,6 +180,12 @@ impl ConsumerGroup {
     /// Whether any member has the partition assigned or pending revocation.
     pub(super) fn is_owned(&self, partition: TopicPartition) -> bool {
         self.data.owners.contains_key(&partition)
+    }
+
+    /// Whether a member other than this one has the partition assigned or pending revocation.
+    pub(super) fn is_owned_by_other(&self, partition: TopicPartition, member: &Member) -> bool {
+        let owners = self.data.owners.get(&partition).copied().unwrap_or(0);
+        owners > u32::from(member.current.owns(partition))
     }
 
     /// Number of members that use the classic protocol.

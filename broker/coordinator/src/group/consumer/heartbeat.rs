@@ -15,7 +15,7 @@ use node::metadata::image::Image;
 
 use super::config::ConsumerConfig;
 use super::group::ConsumerGroup;
-use super::member::{CurrentAssignment, OwnedPartitions, Profile};
+use super::member::{CurrentAssignment, Member, OwnedPartitions, Profile};
 use super::rebalance::{self, ProfileChange};
 use super::subscriptions::{NAME_OVERHEAD_BYTES, Subscription};
 use super::{migration, reconcile, regex};
@@ -96,7 +96,12 @@ impl<'a> CheckedHeartbeat<'a> {
         rebalance::check_group_size(group, &request.member_id, instance_id, runtime)?;
         let (member_id, before, replaced);
         if request.member_epoch == JOINING_EPOCH {
-            replaced = instance_id.and_then(|instance_id| group.static_member(instance_id));
+            // A static member that joins again with its own id has lost a response or was fenced. It replaces nobody.
+            let is_rejoining = |it: &Member| {
+                *it.id == *request.member_id && it.current.epoch != STATIC_LEAVE_EPOCH && !it.is_classic()
+            };
+            let holder = instance_id.and_then(|instance_id| group.static_member(instance_id));
+            replaced = holder.filter(|holder| !is_rejoining(holder));
             if let Some(holder) =
                 replaced.filter(|holder| holder.current.epoch != STATIC_LEAVE_EPOCH && !holder.is_classic())
             {

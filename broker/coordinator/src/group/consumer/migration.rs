@@ -7,6 +7,7 @@
 //! before the rebalance completes cannot reassign a partition that is still being consumed. A running or pending
 //! rebalance survives migrations and restarts.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
@@ -24,7 +25,7 @@ use crate::group::group_entry::{Group, Kind};
 use crate::group::group_error::GroupError;
 use crate::group::records::GroupRecordKey;
 use crate::group::runtime::Runtime;
-use crate::group::topics::{group_by_topic_with_names, metadata_hash, resolve_topic_ids};
+use crate::group::topics::{TopicPartition, group_by_topic_with_names, metadata_hash, resolve_topic_ids};
 
 const LOG_TARGET: &str = "broker::group::consumer::migration";
 
@@ -61,41 +62,75 @@ pub(super) fn upgrade_classic_group(
     } else if classic.size() > config.consumer.max_size {
         return Err(reject("its size exceeds group.consumer.max.size"));
     }
-    for member in classic.members() {
-        upgrade_member(&mut group, classic, member, image).map_err(reject)?;
+    let members = classic.members().map(|member| read_member(classic, member, image));
+    let members = members.collect::<Result<Vec<_>, _>>().map_err(reject)?;
+    let mut first_owners = HashMap::new();
+    for (index, member) in members.iter().enumerate() {
+        for &partition in &member.assigned {
+            first_owners.entry(partition).or_insert(index);
+        }
     }
-    // If the classic group was rebalancing, store a wrong metadata hash, which forces an immediate epoch bump.
-    let is_rebalancing = classic.state() != classic::State::Stable;
+    let (epoch, mut needs_assignment) = (classic.generation, classic.state() != classic::State::Stable);
+    for (index, member) in members.into_iter().enumerate() {
+        // A partition that the leader assigned twice stays with its first owner. A cooperative member still consumes the partitions that
+        // it reported and that the leader took away, until it rejoins. In both cases the member must revoke before anyone else may start.
+        let (target, duplicates): (Vec<TopicPartition>, Vec<TopicPartition>) =
+            member.assigned.iter().partition(|it| first_owners[*it] == index);
+        let moving = member.reported.into_iter().filter(|it| !first_owners.contains_key(it));
+        let revoking: OwnedPartitions = duplicates.into_iter().chain(moving).map(|it| (it, epoch)).collect();
+        needs_assignment |= !revoking.is_empty();
+        let current = CurrentAssignment {
+            epoch,
+            previous_epoch: epoch,
+            state: match revoking.is_empty() {
+                true => MemberState::Stable,
+                false => MemberState::Revoking,
+            },
+            assigned: target.iter().map(|&partition| (partition, epoch)).collect(),
+            revoking,
+        };
+        group.set_profile(&member.id, member.profile);
+        group.set_target(&member.id, target);
+        group.set_current(&member.id, current);
+    }
+    let topics = group.data.subscriptions.topics().filter_map(|name| image.topic(name));
+    needs_assignment |= topics
+        .flat_map(|topic| (0..topic.partitions.len() as i32).map(|index| (topic.id, index)))
+        .any(|partition| !first_owners.contains_key(&partition));
+    // A wrong metadata hash forces an immediate epoch bump.
     let hash = metadata_hash(group.data.subscriptions.topics(), image);
-    group.set_epoch(classic.generation, hash ^ i64::from(is_rebalancing));
-    group.set_target_epoch(TargetEpoch::new(classic.generation, 0));
+    group.set_epoch(epoch, hash ^ i64::from(needs_assignment));
+    group.set_target_epoch(TargetEpoch::new(epoch, 0));
     Ok(group)
 }
 
-fn upgrade_member(
-    group: &mut ConsumerGroup,
+/// A classic member's metadata in the terms of a consumer group.
+struct UpgradedMember {
+    id: Arc<str>,
+    profile: Profile,
+    /// The leader's last assignment.
+    assigned: Vec<TopicPartition>,
+    /// The partitions that the member owned at its last JoinGroup.
+    reported: Vec<TopicPartition>,
+}
+
+fn read_member(
     classic: &ClassicGroup,
     member: &classic::member::Member,
     image: &Image,
-) -> Result<(), &'static str> {
-    let mut protocols = member.protocols.iter();
-    let chosen = protocols.find(|protocol| Some(&protocol.name) == classic.protocol_name.as_ref());
-    let subscription = chosen
-        .or(member.protocols.first())
-        .and_then(|protocol| read_subscription(&protocol.metadata))
-        .ok_or("a member's subscription is malformed")?;
-    let mut owned = Vec::new();
-    let mut target = Vec::new();
-    if member.assignment.is_empty() && classic.state() != classic::State::Stable {
-        // A restarted rebalance has cleared the assignments, but a cooperative member keeps consuming its partitions.
-        owned = resolve_topic_ids(&subscription.owned, image);
-    } else if !member.assignment.is_empty() {
+) -> Result<UpgradedMember, &'static str> {
+    // A SyncGroup that is on its way names the selected protocol, and a consumer group expects the member's first.
+    let mut protocols = member.protocols.clone();
+    protocols.sort_by_key(|protocol| Some(&protocol.name) != classic.protocol_name.as_ref());
+    let metadata = protocols.first().map(|it| it.metadata.clone()).unwrap_or_default();
+    let subscription = read_subscription(&metadata).ok_or("a member's subscription is malformed")?;
+    let mut assigned = Vec::new();
+    if !member.assignment.is_empty() {
         let assignment = read_assignment(&member.assignment).ok_or("a member's assignment is malformed")?;
         if assignment.has_user_data {
             return Err("its assignor sends user data, which would be lost");
         }
-        owned = resolve_topic_ids(&assignment.partitions, image);
-        target.clone_from(&owned);
+        assigned = resolve_topic_ids(&assignment.partitions, image);
     }
     let profile = Profile {
         instance_id: member.instance_id.clone(),
@@ -107,21 +142,15 @@ fn upgrade_member(
         assignor: None,
         classic: Some(ClassicProfile {
             session_timeout_ms: member.session_timeout_ms,
-            protocols: member.protocols.clone(),
+            protocols,
         }),
     };
-    let epoch = classic.generation;
-    let current = CurrentAssignment {
-        epoch,
-        previous_epoch: epoch,
-        state: MemberState::Stable,
-        assigned: owned.iter().map(|&partition| (partition, epoch)).collect(),
-        revoking: OwnedPartitions::default(),
-    };
-    group.set_profile(&member.id, profile);
-    group.set_target(&member.id, target);
-    group.set_current(&member.id, current);
-    Ok(())
+    Ok(UpgradedMember {
+        id: Arc::clone(&member.id),
+        profile,
+        assigned,
+        reported: resolve_topic_ids(&subscription.owned, image),
+    })
 }
 
 pub(super) fn should_downgrade(group: &ConsumerGroup, config: &GroupConfig) -> bool {

@@ -75,8 +75,7 @@ fn step_towards_target(
         if !is_subscribed(partition) || kept.contains(partition) {
             continue;
         }
-        // A partition that this member has just revoked is free.
-        if group.is_owned(partition) && !current.revoking.contains(partition) {
+        if group.is_owned_by_other(partition, member) {
             state = MemberState::Waiting;
         } else {
             assigned.push((partition, epoch));

@@ -135,6 +135,8 @@ fn describe_topology(group: &StreamsGroup, topology: &Topology, image: &Image) -
 
 fn describe_member(member: &Member, topology: &Topology) -> DescribedMember {
     let profile = member.profile.clone();
+    // A member is responsible for a task until it has acknowledged the revocation.
+    let owned: Tasks = member.current.owned().collect();
     DescribedMember {
         member_id: Arc::clone(&member.id),
         member_epoch: member.current.epoch,
@@ -148,7 +150,7 @@ fn describe_member(member: &Member, topology: &Topology) -> DescribedMember {
         client_tags: profile.tags,
         task_offsets: member.transient.task_offsets.clone(),
         task_end_offsets: member.transient.task_end_offsets.clone(),
-        assignment: to_wire_assignment(member.current.assigned.keys(), topology),
+        assignment: to_wire_assignment(owned.iter(), topology),
         target_assignment: to_wire_assignment(member.target.iter(), topology),
         ..DescribedMember::default()
     }

@@ -130,7 +130,7 @@ impl CheckedStreamsHeartbeat<'_> {
         }
         let is_joining = request.member_epoch == JOINING_EPOCH;
         let replaced = match request.instance_id.as_deref().filter(|_| is_joining) {
-            Some(instance_id) => static_member::predecessor(group, instance_id)?,
+            Some(instance_id) => static_member::predecessor(group, &request.member_id, instance_id)?,
             None => None,
         };
         let before = match is_joining {
@@ -206,7 +206,11 @@ impl CheckedStreamsHeartbeat<'_> {
             (Some(own), Some((sent, _))) if sent.epoch() >= own.epoch() && sent != own => {
                 let message = "The group has a different topology, and topology updates are not supported. Use another \
                                application.id, or stop the application and delete the group.";
-                Err(GroupError::new(ResponseError::InvalidRequest, message))
+                let error = match sent.epoch() == own.epoch() {
+                    true => ResponseError::StreamsInvalidTopologyEpoch,
+                    false => ResponseError::InvalidRequest,
+                };
+                Err(GroupError::new(error, message))
             }
             (Some(own), _) => Ok(Arc::clone(own)),
             (None, Some((sent, bytes))) => {

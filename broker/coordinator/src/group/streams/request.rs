@@ -93,14 +93,13 @@ impl<'a> CheckedStreamsHeartbeat<'a> {
             true => Arc::clone(before),
             false => sent.into(),
         };
-        // A joining member does not inherit the previous endpoint.
-        let kept_endpoint = before
-            .endpoint
-            .as_ref()
-            .filter(|_| request.member_epoch != JOINING_EPOCH);
+        // A joining member inherits neither the previous endpoint nor the rack.
+        let inherits = request.member_epoch != JOINING_EPOCH;
+        let kept_endpoint = before.endpoint.as_ref().filter(|_| inherits);
+        let kept_rack = before.rack_id.as_ref().filter(|_| inherits);
         Profile {
             instance_id: request.instance_id.as_ref().or(before.instance_id.as_ref()).cloned(),
-            rack_id: request.rack_id.as_ref().or(before.rack_id.as_ref()).cloned(),
+            rack_id: request.rack_id.as_ref().or(kept_rack).cloned(),
             client_id: same_or(&before.client_id, self.client.id),
             client_host: same_or(&before.client_host, self.client.host),
             rebalance_timeout_ms: match request.rebalance_timeout_ms {

@@ -31,12 +31,18 @@ pub(super) fn find_member<'a>(
     })
 }
 
-/// Returns the member that a joining member with this instance id replaces.
+/// Returns the member that a joining member with this instance id replaces. One that joins again with its own id has lost a response
+/// or was fenced, and replaces nobody.
 ///
 /// # Errors
-/// UNRELEASED_INSTANCE_ID: that member has not left.
-pub(super) fn predecessor<'a>(group: &'a StreamsGroup, instance_id: &str) -> Result<Option<&'a Member>, GroupError> {
+/// UNRELEASED_INSTANCE_ID: another member has the instance id, and has not left.
+pub(super) fn predecessor<'a>(
+    group: &'a StreamsGroup,
+    member_id: &str,
+    instance_id: &str,
+) -> Result<Option<&'a Member>, GroupError> {
     match find_by_instance_id(group, instance_id) {
+        Some(holder) if holder.current.epoch != STATIC_LEAVE_EPOCH && *holder.id == *member_id => Ok(None),
         Some(holder) if holder.current.epoch != STATIC_LEAVE_EPOCH => {
             let message = format!("The instance id is still in use by member {}.", holder.id);
             Err(GroupError::new(ResponseError::UnreleasedInstanceId, message))

@@ -28,6 +28,14 @@ impl Topology {
     pub(super) fn new(mut spec: wire::Topology) -> Self {
         spec.subtopologies
             .sort_by(|one, other| sort_key(&one.subtopology_id).cmp(&sort_key(&other.subtopology_id)));
+        // Instances of one application can list the same copartition groups in different orders.
+        for groups in spec.subtopologies.iter_mut().map(|it| &mut it.copartition_groups) {
+            for group in groups.iter_mut() {
+                group.source_topics.sort_unstable();
+                group.repartition_source_topics.sort_unstable();
+            }
+            groups.sort_by_cached_key(|it| (it.source_topics.clone(), it.repartition_source_topics.clone()));
+        }
         let indexes = spec.subtopologies.iter().enumerate();
         let readers = indexes.flat_map(|(index, it)| input_topics(it).map(move |topic| (Arc::clone(topic), index)));
         Self {

@@ -60,14 +60,15 @@ impl Shard {
     /// Handles a StreamsGroupTopologyDescriptionUpdate.
     ///
     /// # Errors
-    /// GROUP_ID_NOT_FOUND, UNKNOWN_MEMBER_ID, INVALID_REQUEST; or a memory limit is reached.
+    /// GROUP_ID_NOT_FOUND, UNKNOWN_MEMBER_ID, STREAMS_INVALID_TOPOLOGY_EPOCH, INVALID_REQUEST; or a memory limit is reached.
     pub fn store_topology_description(&mut self, request: TopologyDescriptionUpdateRequest) -> Result<(), GroupError> {
         let (group, runtime) = self.streams_group(&request.group_id)?;
         group.require_member(&request.member_id)?;
         let description = request.topology_description;
-        let is_current = group.topology().is_some_and(|it| it.epoch() == request.topology_epoch);
-        let stale = (!is_current).then_some("The topology epoch is not the group's.");
-        if let Some(fault) = stale.or_else(|| validation_error(&description)) {
+        if group.topology().is_none_or(|it| it.epoch() != request.topology_epoch) {
+            let message = "The topology epoch is not the group's.";
+            return Err(GroupError::new(ResponseError::StreamsInvalidTopologyEpoch, message));
+        } else if let Some(fault) = validation_error(&description) {
             return Err(GroupError::new(ResponseError::InvalidRequest, fault));
         }
         let (bytes, config) = (description.size() * MEMORY_PER_WIRE_BYTE, &runtime.config);

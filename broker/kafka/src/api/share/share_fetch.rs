@@ -140,6 +140,9 @@ fn update_session(
             "With IsRenewAck, MaxWaitMs, MinBytes, MaxBytes and MaxRecords must be 0.",
         ));
     }
+    if limits.max_records < 0 {
+        return Err(invalid("MaxRecords must not be negative."));
+    }
     if !(0..=ACQUIRE_MODE_RECORD_LIMIT).contains(&limits.acquire_mode) {
         return Err(invalid(
             "ShareAcquireMode must be 0 (batch-optimized) or 1 (record limit).",

@@ -33,7 +33,6 @@ pub(in crate::api) fn alter(context: &Arc<Context>, request: Request) -> Outcome
     let mut body: AlterShareGroupOffsetsRequest = or_close!(request.decode());
     let count = body.topics.iter().map(|topic| topic.partitions.len().max(1)).sum();
     or_close!(check_count(&context.limits, count));
-    let image = Arc::clone(&context.node.image());
     let coordinator = check_feature(context).and_then(|()| coordinator_of(context, &request, &body.group_id));
     let header = without_client_id(&request.header);
     let authorizer = context.authorizer(&request);
@@ -58,13 +57,7 @@ pub(in crate::api) fn alter(context: &Arc<Context>, request: Request) -> Outcome
                     .with_error_message(Some(denial_message(error)))
             });
             let denied = AlterShareGroupOffsetsResponseTopic::default().with_partitions(partitions.collect());
-            // As in Kafka 4.4, a denied topic has its id, even if the client may not describe the topic.
-            let id = image.topic(&topic.topic_name).map(|known| known.id);
-            response.responses.push(
-                denied
-                    .with_topic_id(id.unwrap_or_default())
-                    .with_topic_name(topic.topic_name),
-            );
+            response.responses.push(denied.with_topic_name(topic.topic_name));
         }
         let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
         let failed = response.error_code != 0 || partitions.any(|it| it.error_code != 0);

@@ -5,3 +5,4 @@ mod clients;
 mod random;
 pub(super) mod rig;
 mod scenarios;
+mod upgrade;

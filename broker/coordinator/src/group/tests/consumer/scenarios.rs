@@ -456,3 +456,31 @@ fn rejects_truncated_records() {
     }
     assert_eq!(Vec::from_iter(kinds), [3, 5, 6, 7, 8, 16]);
 }
+
+#[test]
+fn static_member_that_joins_again_with_its_own_id_keeps_its_partitions() {
+    let mut rig = Rig::new();
+    let join = |member| join_request(member, &["t"]).with_instance_id(Some(text("i")));
+    let first = rig.send(&join("a"));
+    let again = rig.send(&join("a"));
+    assert_eq!(
+        (again.error_code, again.member_epoch, assignment(&again)),
+        (0, first.member_epoch, Some(rig.partitions(0..4)))
+    );
+    assert_eq!(
+        rig.send(&join("b")).error_code,
+        code(ResponseError::UnreleasedInstanceId)
+    );
+}
+
+#[test]
+fn oversized_commit_fails_with_invalid_commit_offset_size() {
+    let mut rig = Rig::new();
+    rig.harness.commits_appends = false;
+    let token = rig.harness.commit_offset("", -1, "t", 1);
+    rig.harness.fail(ResponseError::MessageTooLarge);
+    assert_eq!(
+        rig.harness.commit_error(token),
+        code(ResponseError::InvalidCommitOffsetSize)
+    );
+}

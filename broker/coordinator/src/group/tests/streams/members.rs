@@ -198,3 +198,57 @@ fn requests_topology_description_from_one_member_until_stored() {
     rig.restart();
     assert!(is_asked(&mut rig, "b"));
 }
+
+#[test]
+fn static_member_that_joins_again_with_its_own_id_keeps_its_tasks() {
+    let mut rig = Rig::ready();
+    let first = rig.send(&as_static(join_request("a", "one")));
+    let again = rig.send(&as_static(join_request("a", "one")));
+    assert_eq!(
+        (again.error_code, again.member_epoch, assignment(&again)),
+        (0, first.member_epoch, assignment(&first))
+    );
+}
+
+#[test]
+fn static_member_that_restarts_without_a_rack_has_none() {
+    let mut rig = Rig::ready();
+    rig.send(&StreamsGroupHeartbeatRequest {
+        rack_id: Some("east".into()),
+        ..as_static(join_request("a", "one"))
+    });
+    rig.send(&as_static(heartbeat("a", -2)));
+    rig.send(&as_static(join_request("b", "one")));
+    assert_eq!(describe(&rig.harness.shard).members[0].rack_id, None);
+}
+
+#[test]
+fn description_includes_tasks_pending_revocation() {
+    let mut rig = Rig::ready();
+    let first = rig.send(&join_request("a", "one"));
+    rig.send(&join_request("b", "two"));
+    let [kept, _] = assignment(&rig.confirm(&first)).unwrap();
+    let described = &describe(&rig.harness.shard).members[0].assignment.active_tasks;
+    let described: usize = described.iter().map(|it| it.partitions.len()).sum();
+    assert_eq!((kept.len(), described), (2, 4));
+}
+
+#[test]
+fn order_of_copartitioned_topics_does_not_change_the_topology() {
+    let mut rig = Rig::ready();
+    rig.topics.grow("more", 2);
+    for (member, source_topics) in [("a", vec![0, 1]), ("b", vec![1, 0])] {
+        let mut topology = word_count();
+        let split = &mut topology.subtopologies[1];
+        split.source_topics.push("more".into());
+        split.copartition_groups.push(CopartitionGroup {
+            source_topics,
+            ..CopartitionGroup::default()
+        });
+        let request = StreamsGroupHeartbeatRequest {
+            topology: Some(topology),
+            ..join_request(member, member)
+        };
+        assert_eq!(rig.send(&request).error_code, 0, "{member}");
+    }
+}

@@ -262,7 +262,7 @@ fn empty_group_converts_between_classic_and_streams() {
     assert_eq!(rig.state(), "Stable");
     assert_eq!(
         rig.send(&join_request("b", "two")).error_code,
-        code(ResponseError::InvalidRequest)
+        code(ResponseError::StreamsInvalidTopologyEpoch)
     );
 }
 
