@@ -17,7 +17,6 @@ use super::output::{Cell, OutputArgs, Page, Report, human_bytes};
 use super::progress::Progress;
 use super::seed_nodes::SeedNodesArgs;
 use super::{ServeArgs, host_name};
-use weir_config::vendor::fallback;
 use weir_config::{BrokerSchema, protection};
 
 const NO_CONFIG_WARNING: &str = "Kafka's server.properties is not part of its log directories. Start Weir with that file; otherwise \
@@ -162,11 +161,6 @@ impl AdoptArgs {
             settings.write(&RealDisk::new(1), data_dir).map_err(ToolError::failed)?;
         }
         let written = written?;
-        // Kafka applied the vendor settings, so the node must not start without them.
-        fallback::mark(data_dir).map_err(|error| {
-            let (dir, name) = (data_dir.display(), fallback::MARKER);
-            failed!("created {dir}, but not the empty file {name} in it: {error}")
-        })?;
         fix_ownership(data_dir).map_err(|error| {
             let dir = data_dir.display();
             failed!("created {dir}, but its files are still owned by root: {error}")

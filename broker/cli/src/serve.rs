@@ -112,31 +112,12 @@ impl ServeArgs {
     /// [`BrokerConfig::new`].
     pub fn load(&self, host_name: &str) -> Result<BrokerConfig, LoadError> {
         let (files, overrides) = (self.file_layers()?, self.override_layers());
-        let explicit = || {
-            let assignments: Result<Vec<_>, _> = files.iter().chain(&overrides).cloned().collect();
-            let mut assignments = assignments.ok()?;
-            assignments.retain(|it| !environment::is_respelled(it));
-            let reloadable = Reloadable::new(&assignments, Arc::new(HostEnv));
-            let config = BrokerConfig::at_start(references::resolve(assignments, &HostEnv), Vec::new(), host_name);
-            Some(config.ok()?.with_reloadable(reloadable))
-        };
-        vendor::fallback::choose(self.kafka_image_config(&files, &overrides, host_name), explicit)
-    }
-
-    /// Builds the configuration including the conventions of Kafka images: a mounted file, and settings derived from
-    /// the environment.
-    fn kafka_image_config(
-        &self,
-        files: &[ParsedSetting],
-        overrides: &[ParsedSetting],
-        host_name: &str,
-    ) -> Result<BrokerConfig, LoadError> {
         let mounted = match self.mounted_config_file()? {
             Some(path) => file_assignments(path, &read_config_file(path)?),
             None => Vec::new(),
         };
         let (mut assignments, mut problems) = (Vec::new(), Vec::new());
-        for parsed in files.iter().chain(&mounted).chain(overrides).cloned() {
+        for parsed in files.into_iter().chain(mounted).chain(overrides) {
             match parsed {
                 Ok(assignment) => assignments.push(assignment),
                 Err(problem) => problems.push(problem),
@@ -145,14 +126,10 @@ impl ServeArgs {
         problems.extend(references::of_unsupported_providers(&assignments));
         let reloadable = Reloadable::new(&assignments, Arc::new(HostEnv));
         let assignments = references::resolve(assignments, &HostEnv);
-        let completed = vendor::complete(assignments.clone(), &HostEnv, self.kafka_env);
-        let has_vendor_settings = !mounted.is_empty()
-            || completed.assignments != assignments
-            || assignments.iter().any(environment::is_respelled);
+        let completed = vendor::complete(assignments, &HostEnv, self.kafka_env);
         problems.extend(completed.problems);
         let config = BrokerConfig::at_start(completed.assignments, problems, host_name)?;
-        let config = config.with_warnings(completed.warnings).with_reloadable(reloadable);
-        Ok(config.with_vendor_settings(has_vendor_settings))
+        Ok(config.with_warnings(completed.warnings).with_reloadable(reloadable))
     }
 
     /// `--defaults`, then `--config`.

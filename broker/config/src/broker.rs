@@ -72,7 +72,6 @@ pub struct BrokerConfig {
     reloadable: Reloadable,
     /// Warnings about environment variables, which are not part of `Settings`.
     pub(super) environment_warnings: Vec<String>,
-    has_vendor_settings: bool,
 }
 
 /// Connection and request limits.
@@ -243,6 +242,7 @@ impl BrokerConfig {
         let node = NodeConfig::new(settings.clone())?;
         check_values(&settings)?;
         overridden::reject_plaintext_flag(&settings)?;
+        super::misnamed::check(&settings)?;
         let node_id = node_id::resolve(&settings)?;
         let defaults = TopicConfig::resolve(&settings, &Overrides::new(), TopicKind::User);
         let (data_dir, further_dirs) = super::log_dirs::read(&settings)?;
@@ -326,7 +326,6 @@ impl BrokerConfig {
             is_standalone,
             reloadable: Reloadable::default(),
             environment_warnings: Vec::new(),
-            has_vendor_settings: false,
             node,
         };
         Ok(config)
@@ -378,17 +377,6 @@ impl BrokerConfig {
     pub fn with_warnings(mut self, warnings: Vec<String>) -> Self {
         self.environment_warnings.extend(warnings);
         self
-    }
-
-    /// Sets [`BrokerConfig::has_vendor_settings`].
-    pub fn with_vendor_settings(mut self, has_any: bool) -> Self {
-        self.has_vendor_settings = has_any;
-        self
-    }
-
-    /// Whether JVM options, or a Kafka image's variables or files, have changed a setting: see [`crate::vendor::fallback`].
-    pub fn has_vendor_settings(&self) -> bool {
-        self.has_vendor_settings
     }
 
     /// The effective configuration of a topic with these overrides.

@@ -10,7 +10,7 @@ use super::properties::{self, BrokerName, ConfigType, Property};
 use super::settings::Settings;
 use super::source::ConfigSource;
 use super::topic::{BrokerSynonym, Effective, TopicKind};
-use super::{Value, node_id};
+use super::{Value, effective, node_id};
 use node::metadata::image::Overrides;
 
 /// A value of a property, or of one of its synonyms, from one source.
@@ -52,6 +52,17 @@ impl ConfigEntry {
         self.source == ConfigSource::Default
     }
 
+    /// Replaces the default that the table of properties lists with the one that this broker uses.
+    pub fn set_default(&mut self, value: String) {
+        let is_default = |it: &&mut ConfigSynonym| it.source == ConfigSource::Default && it.name == self.name;
+        for synonym in self.synonyms.iter_mut().filter(is_default) {
+            synonym.value = Some(value.clone());
+        }
+        if self.is_default() {
+            self.value = Some(value);
+        }
+    }
+
     fn new(property: &Property, name: &str, value: Option<String>, synonyms: Vec<ConfigSynonym>) -> Self {
         ConfigEntry {
             name: name.to_owned(),
@@ -66,10 +77,10 @@ impl ConfigEntry {
     }
 }
 
-/// Whether Kafka lacks this topic property. Such a property is reported as read-only although it can be set:
-/// MirrorMaker copies all writable properties, and Kafka rejects a topic's whole configuration if one name is unknown.
-fn is_weir_specific(property: &Property) -> bool {
-    property.name == "write.caching" || property.name.starts_with("kv.") || property.name.starts_with("weir.schema.")
+/// Whether Kafka lacks this property. Such a topic property is reported as read-only although it can be set: MirrorMaker copies all
+/// writable properties, and Kafka rejects a topic's whole configuration if one name is unknown.
+pub fn is_weir_specific(name: &str) -> bool {
+    name == "write.caching" || name.starts_with("kv.") || name.starts_with("weir.")
 }
 
 /// A topic's properties, ordered by name.
@@ -95,7 +106,7 @@ pub fn describe_topic(broker: &BrokerConfig, overrides: &Overrides, kind: TopicK
             None => effective.inherited(property).to_text(),
         };
         let mut entry = ConfigEntry::new(property, property.name, value, synonyms);
-        entry.read_only |= is_weir_specific(property);
+        entry.read_only |= is_weir_specific(property.name);
         Some(entry)
     };
     properties::topic_properties().filter_map(entry).collect()
@@ -240,9 +251,13 @@ fn broker_entry(broker: &BrokerConfig, name: &str) -> Option<ConfigEntry> {
                 _ => Some(broker.node_id.to_string()),
             }
         }
-        _ => settings.value(name).to_text(),
+        _ => effective::raised_value(settings, name).or_else(|| settings.value(name).to_text()),
     };
-    Some(ConfigEntry::new(property, name, value, synonyms))
+    let mut entry = ConfigEntry::new(property, name, value, synonyms);
+    if let Some(default) = effective::default_value(broker, name) {
+        entry.set_default(default);
+    }
+    Some(entry)
 }
 
 /// A configured id is reported under both `node.id` and `broker.id`. Kafka then reports no default for `node.id`.

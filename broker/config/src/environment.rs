@@ -79,14 +79,6 @@ fn restore_sasl_underscores(name: String) -> String {
     }
 }
 
-/// Whether `restore_sasl_underscores` changed this assignment's name. Release 7690576f ignored such variables, so
-/// they count as vendor settings: see [`crate::vendor::fallback`].
-pub fn is_respelled(assignment: &Assignment) -> bool {
-    matches!(&assignment.origin, Origin::Environment(name) if name.starts_with("KAFKA_CFG_LISTENER_NAME_SASL_")
-        && !name.starts_with("KAFKA_CFG_LISTENER_NAME_SASL__")
-        && assignment.name.starts_with("listener.name.sasl_"))
-}
-
 /// Kafka's images write each value into a properties file, so Compose files use that format's escapes. Only unambiguous
 /// escapes are resolved: line continuations, `\n` in PEM, and `\ ` in JAAS (a continuation folded by YAML).
 fn unescape(name: &str, value: &str) -> String {

@@ -88,6 +88,11 @@ fn check_defaults(settings: &Settings) -> Result<(), ConfigError> {
     check_local_retention("log.", inherited).map_err(|problem| conflict(settings, "log.local.retention.ms", problem))
 }
 
+/// The number of segments that fit in the memory for uploads.
+pub(super) fn default_max_uploads(settings: &Settings) -> usize {
+    (settings.memory(Budget::RemoteUploads) / RemoteSettings::default().segment_bytes).max(1)
+}
+
 fn node_settings(settings: &Settings) -> RemoteSettings {
     let unsigned = |name| settings.long(name).unsigned_abs();
     let mut remote = RemoteSettings::default();
@@ -95,7 +100,7 @@ fn node_settings(settings: &Settings) -> RemoteSettings {
     remote.max_uploads = settings.count("remote.log.manager.copier.thread.pool.size");
     remote.max_rounds = remote.max_uploads + settings.count("remote.log.manager.expiration.thread.pool.size");
     if settings.origin("remote.log.manager.copier.thread.pool.size") == node::config::Origin::Default {
-        remote.max_uploads = (settings.memory(Budget::RemoteUploads) / remote.segment_bytes).max(1);
+        remote.max_uploads = default_max_uploads(settings);
     }
     remote.copy_bytes_per_second = unsigned("remote.log.manager.copy.max.bytes.per.second");
     remote.reader.cache_bytes = settings.memory(Budget::RemoteCache);

@@ -41,7 +41,6 @@ use std::time::{Duration, Instant};
 
 use tables::Tables;
 use weir_cli::{ServeArgs, host_name};
-use weir_config::vendor::fallback;
 use weir_config::{AuditTarget, BrokerConfig};
 use weir_gateways::TableAuthorizer;
 use weir_kafka::api::{Api, Context};
@@ -156,13 +155,6 @@ async fn serve(
     let advertised = advertised.collect();
     // Leak the lock so that the OS releases it at process exit. Until then, a thread may still access files.
     std::mem::forget(data_dir::lock(&config)?);
-    // Write the `vendor-settings` marker before `weir.meta`. Otherwise an interrupted first start would leave a data
-    // directory that looks like an older release's.
-    if config.has_vendor_settings()
-        && let Err(error) = fallback::mark(&config.data_dir)
-    {
-        tracing::warn!(%error, "cannot create the file {} in the data directory", fallback::MARKER);
-    }
     if let Some(AuditTarget::File(path)) = &config.access.audit_to {
         weir_network::audit::file::open(path).map_err(|source| ServeError::Audit(path.clone(), source))?;
     }

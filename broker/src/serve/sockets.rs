@@ -4,13 +4,11 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use tokio::net::{TcpListener, TcpSocket, lookup_host};
+use weir_config::effective::DEFAULT_BACKLOG;
 use weir_config::{BrokerConfig, HostPort, Origin};
 
 use super::ServeError;
 
-/// The accept backlog if `socket.listen.backlog.size` is not set. With Kafka's 50 it would overflow after a restart,
-/// and most clients would wait a second to retry.
-const DEFAULT_BACKLOG: u32 = 1024;
 /// Maximum retries when binding port 0: the port that the OS assigns to one address may be in use on another.
 const FREE_PORT_TRIES: usize = 32;
 

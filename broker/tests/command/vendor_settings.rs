@@ -1,4 +1,4 @@
-//! Unusable settings from other vendors' Kafka images prevent startup only if the node may depend on them.
+//! Unusable settings from other vendors' Kafka images prevent startup.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -6,8 +6,6 @@ use std::path::Path;
 use std::process::Stdio;
 
 use crate::harness::weir;
-
-const IGNORING: &str = "IGNORING VENDOR SETTINGS";
 
 /// Starts a broker with a SASL/PLAIN listener. Returns whether it became ready, and its log.
 fn start(home: &Path, variables: &[(&str, &str)]) -> (bool, String) {
@@ -29,7 +27,7 @@ fn start(home: &Path, variables: &[(&str, &str)]) -> (bool, String) {
 }
 
 #[test]
-fn bad_vendor_settings_are_ignored_only_if_node_ran_without_any() {
+fn bad_vendor_settings_prevent_startup_even_if_node_ran_without_any() {
     let home = tempfile::tempdir().unwrap();
     let missing = format!("-Djava.security.auth.login.config={}/missing", home.path().display());
     let unusable: [&[(&str, &str)]; 5] = [
@@ -46,20 +44,11 @@ fn bad_vendor_settings_are_ignored_only_if_node_ran_without_any() {
             ("KAFKA_SASL_OAUTHBEARER_EXPECTED_ISSUER", "${x:issuer}"),
         ],
     ];
-    let expect_all = |starts: bool| {
-        for variables in unusable {
-            let (is_ready, log) = start(home.path(), variables);
-            assert_eq!(
-                (is_ready, log.contains(IGNORING)),
-                (starts, starts),
-                "{variables:?}: {log}"
-            );
-        }
-    };
-    expect_all(false);
     assert!(start(home.path(), &[]).0);
-    expect_all(true);
+    for variables in unusable {
+        let (is_ready, log) = start(home.path(), variables);
+        assert!(!is_ready, "{variables:?}: {log}");
+    }
     let (is_ready, log) = start(home.path(), &[("KAFKA_CLIENT_PASSWORDS", "secret")]);
-    assert!(is_ready && !log.contains(IGNORING), "{log}");
-    expect_all(false);
+    assert!(is_ready, "{log}");
 }

@@ -68,6 +68,13 @@ OTHER_SCOPES = {
     "client-metrics": ("Client metrics subscriptions", "Set these with `weir config set --client-metrics NAME`."),
 }
 UNSUPPORTED = "Ignored and rejected settings"
+# Defaults that the broker derives. The table has Kafka's.
+DERIVED_DEFAULTS = {
+    "default.replication.factor": "`3`; `1` with fewer than three brokers",
+    "sasl.enabled.mechanisms": "`SCRAM-SHA-256,SCRAM-SHA-512`",
+    "socket.listen.backlog.size": "`1024`",
+    "socket.receive.buffer.bytes": "`-1`",
+}
 UNITS = {
     r"\.ms$": (("d", 86_400_000), ("h", 3_600_000), ("min", 60_000), ("s", 1000)),
     r"\.bytes|\.(buffer|receive)\.size$": (("GiB", 2**30), ("MiB", 2**20), ("KiB", 2**10)),
@@ -168,6 +175,8 @@ def _type(setting: Setting) -> str:
 
 
 def _default(setting: Setting) -> str:
+    if setting.name in DERIVED_DEFAULTS:
+        return DERIVED_DEFAULTS[setting.name]
     if setting.default in ("null", ""):
         return "unset" if setting.default else "empty"
     number = int(setting.default) if setting.default.isdigit() else 0

@@ -37,6 +37,7 @@ use crate::controller::decide::{ApiError, parse_resource_type};
 use crate::controller::describe::BROKER_LOGGER;
 use crate::error_fields::ErrorFields;
 use crate::loggers::Level;
+use crate::settings::controller_settings;
 
 /// The maximum number of resources that are described on the connection's task. More would block it too long.
 const MAX_INLINE_RESOURCES: usize = 4;
@@ -168,7 +169,12 @@ fn describe(
         ResourceType::Broker if name.is_empty() => describe_all_brokers(config),
         ResourceType::Broker => {
             check_own_broker_id(config, name)?;
-            describe_broker(config)
+            let mut entries = describe_broker(config);
+            // This default depends on the number of brokers.
+            let replicas = controller_settings(config, image).default_replication_factor;
+            let entry = entries.iter_mut().find(|it| it.name == "default.replication.factor");
+            entry.into_iter().for_each(|it| it.set_default(replicas.to_string()));
+            entries
         }
         ResourceType::Group | ResourceType::ClientMetrics if name.is_empty() => {
             return Err(ApiError::invalid_request(

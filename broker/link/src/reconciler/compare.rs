@@ -136,12 +136,18 @@ pub(super) async fn sync_topics(
     Ok(active)
 }
 
-/// `default.replication.factor`. A controller-only node that does not set it takes the brokers' value.
+/// `default.replication.factor`. A controller-only node that does not set it takes the brokers' value. If nobody sets it, it is 3
+/// given enough brokers, as for other topics.
 fn default_replicas(settings: &Settings, image: &Image, is_controller_only: bool) -> usize {
     const NAME: &str = "default.replication.factor";
     let inherits = is_controller_only && settings.origin(NAME) == Origin::Default;
     let of_brokers = topic_default(image, NAME).filter(|_| inherits);
-    (of_brokers.and_then(|count| usize::try_from(count).ok())).unwrap_or_else(|| settings.count(NAME))
+    let brokers = image.replica_hosts().filter(|broker| broker.has_registered()).count();
+    match of_brokers.and_then(|count| usize::try_from(count).ok()) {
+        Some(count) => count,
+        None if settings.origin(NAME) == Origin::Default && brokers >= 3 => 3,
+        None => settings.count(NAME),
+    }
 }
 
 /// Rejects a link from a cluster to itself. Compares addresses too, because an adopted cluster has its source's id.

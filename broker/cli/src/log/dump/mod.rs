@@ -115,7 +115,7 @@ impl<W: Write> Dump<'_, W> {
         paths.sort_unstable();
         paths.retain(|path| {
             path.file_name()
-                .is_some_and(|name| name != ".lock" && name != weir_config::vendor::fallback::MARKER)
+                .is_some_and(|name| name != ".lock" && name != "vendor-settings")
         });
         paths.iter().try_for_each(|path| self.dump_path(path))
     }
