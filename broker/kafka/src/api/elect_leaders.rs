@@ -13,6 +13,7 @@ use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicN
 use tokio::time::{Instant, timeout_at};
 use weir_network::connection::{Outcome, Request};
 
+use super::metadata_change::timeout_of;
 use super::response_budget::check_count;
 use super::{Context, cluster_view, reply};
 use crate::controller::describe::{Election, Elections, elect_leaders};
@@ -40,7 +41,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     if wanted.is_empty() {
         return encode_response(&request, response);
     }
-    let deadline = Instant::now() + Duration::from_millis(body.timeout_ms.max(0) as u64);
+    let deadline = Instant::now() + timeout_of(body.timeout_ms);
     let context = context.clone();
     Outcome::later(async move {
         let timed_out = transfer_leaders(&context, wanted, deadline).await;

@@ -184,6 +184,11 @@ pub(super) fn negative_timeout_error(timeout_ms: i32) -> Option<ApiError> {
     (timeout_ms < 0).then_some(ApiError::code_only(ResponseError::RequestTimedOut))
 }
 
+/// A request without a positive timeout gets the default. Kafka does local work regardless of the timeout, whereas here everything
+/// waits for a commit, so that such a request could never succeed.
 pub(super) fn timeout_of(timeout_ms: i32) -> Duration {
-    Duration::from_millis(timeout_ms.max(0) as u64)
+    match timeout_ms {
+        1.. => Duration::from_millis(timeout_ms.unsigned_abs().into()),
+        _ => DEFAULT_TIMEOUT,
+    }
 }

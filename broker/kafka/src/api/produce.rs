@@ -18,7 +18,6 @@ mod validation_pool;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use consensus::{Append, AppendError};
 use kafka_protocol::error::ResponseError;
@@ -197,7 +196,7 @@ fn respond_after_commit(header: RequestHeader, job: ProduceJob, timeout_ms: i32)
     if waiting.is_empty() {
         return respond(&context, &connection, &header, response);
     }
-    let deadline = Instant::now() + Duration::from_millis(timeout_ms.max(0) as u64);
+    let deadline = Instant::now() + super::metadata_change::timeout_of(timeout_ms);
     Outcome::later(async move {
         let mut response = response;
         // This future first runs after all pipelined requests are appended, so one flush covers them all. Batches that
