@@ -186,7 +186,7 @@ def _ttl(nodes: Nodes) -> Callable[[], None]:
     nodes.weir("produce", "ending", "-K", ":", given="produced:{}\n")
     for request in ("PUT /kv/ending/put", "PUT /kv/ending/own?ttl=86400"):
         assert nodes.ask(request, {})[0] == 200
-    nodes.weir("config", "set", "kv.ttl.ms=1", "--topic", "ending")
+    nodes.weir("config", "set", "kv.ttl.ms=1", "--topic", "ending", "--yes")
     _await("rows from before the setting are deleted", lambda: len(nodes.weir("consume", "ending", "-e", "-f", "%k\\n").split()) == 5)
     assert nodes.ask("POST /kv/ending", {"settings": {"kv.ttl.ms": "86400000"}})[0] == 200
     assert nodes.ask("PUT /kv/ending/young", {})[0] == 200

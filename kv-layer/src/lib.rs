@@ -52,6 +52,7 @@ pub use model::{
 pub use query::PointReader;
 pub use query::{Keys, Matches, merge_pages};
 pub use runtime::{Task, block_on, yield_now};
+pub use store::{ACCEPT_LOSS, LossCheck, take_accept_loss};
 pub use store::{
     Decided, EarlierAttempt, Layout, MAX_BYTES_TOGETHER, MAX_KEY_BYTES, Memory, OnlyIf, Outcome, ReadSet, Row,
     SECRET_LEN, SchemaError, Schemas, UniqueState, UniqueValues, ValueCheck, Write, WriteId, check_change,

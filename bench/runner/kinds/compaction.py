@@ -26,7 +26,7 @@ def compaction(arena, name: str, row) -> dict:
         _fill(server, topic.name, row.load["bytes"] // VALUE)
         folder = next(path for path in server.data.rglob(f"{topic.name}-0") if path.is_dir())
         before, begin = _logs(folder), sum(cpu(server.process.pid))
-        _weir("config", "set", "-b", server.listens, "--topic", topic.name, "cleanup.policy=compact")
+        _weir("config", "set", "-b", server.listens, "--topic", topic.name, "cleanup.policy=compact", "--yes")
         after, end = _await_quiet(server, folder, before)
     return {"cleaned_bytes": before - SEGMENT, "left_bytes": after, "cleaner_cpu_seconds": end - begin}
 

@@ -144,6 +144,31 @@ pub fn is_secret(name: &str) -> bool {
     !shown.contains(&name) && !["security.protocol", "sasl.mechanism"].contains(&name)
 }
 
+/// Refuses to send stored credentials to another host, or under other security settings, unless the request repeats them. Its sender
+/// may be allowed to alter the link without knowing them. `given` names the settings in the request.
+pub fn check_credentials(current: &Overrides, settings: &Overrides, given: &[&str]) -> Result<(), String> {
+    let redirects =
+        |name: &&str| (*name == BOOTSTRAP || is_of_security(name)) && settings.get(*name) != current.get(*name);
+    let is_credential = |name: &str| {
+        ["password", "secret", "jaas.config", ".key"]
+            .iter()
+            .any(|it| name.ends_with(it))
+    };
+    let mut stored = settings
+        .keys()
+        .filter(|name| is_of_security(name) && is_credential(name));
+    match (
+        given.iter().copied().find(redirects),
+        stored.find(|name| !given.contains(&name.as_str())),
+    ) {
+        (Some(changed), Some(kept)) => Err(format!(
+            "changing {changed} could reveal the stored {kept} to another host: set that again in the same request \
+             (`weir link alter --source-config`)"
+        )),
+        _ => Ok(()),
+    }
+}
+
 /// Validates a change of topic settings: `weir.link` may only be set to an existing link.
 pub fn check_marks(image: &Image, settings: &Overrides, current: &Overrides) -> Result<(), String> {
     match settings

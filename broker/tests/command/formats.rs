@@ -134,7 +134,7 @@ fn every_json_output_field_is_documented() {
     said("group delete", &["g", "--yes"]);
     said("config list", &["--topic", "t", "--all", "--docs"]);
     said("config get", &["retention.ms", "--topic", "t"]);
-    said("config set", &["retention.ms=6", "--topic", "t"]);
+    said("config set", &["retention.ms=6", "--topic", "t", "--yes"]);
     said("cluster", &["--apis"]);
     said("cluster health", &[]);
     said("bench", &["produce", "--seconds", "1", "--max-mib", "1"]);

@@ -149,7 +149,11 @@ fn skipped_records_are_listed_with_their_causes() {
     // Key 2 is corrected, 3 is deleted, 4 loses its row, and 5 is invalid twice.
     let records = "1:{}\n2:bad\n3:bad\n4:{}\n5:bad\nx:{}\n2:{}\n3:\n4:{\"a\":}\n5:[1]\nkeyless\n";
     ok(&weir, "produce t -K : -Z -z lz4", records);
-    ok(&weir, "config set cleanup.policy=compact kv.enable=true --topic t", "");
+    ok(
+        &weir,
+        "config set cleanup.policy=compact kv.enable=true --topic t --yes",
+        "",
+    );
     let record = |offset: i64, key: Option<&str>, reason: &str, cause: &str| json!({"partition": 0, "offset": offset, "key": key, "reason": reason, "cause": cause});
     let (not_int, not_object) = (
         "key 'x' does not match kv.key=int: expected an integer such as 42",

@@ -1,5 +1,6 @@
 //! The catalog of a node's tables. Each table is opened on first use.
 
+mod checked_alter;
 mod cluster;
 mod controller;
 mod cover;

@@ -7,13 +7,14 @@ use node::metadata::decide::{Refusal, RefusalKind, says_table};
 use node::metadata::image::{Image, Overrides, ResourceType};
 
 use super::has_schema_header;
+use super::table_only::check_table_only_settings;
 
 /// The setting for the key format.
 pub(crate) const KEY_FORMAT_SETTING: &str = "kv.key";
 /// The setting for the value format.
 pub(crate) const VALUE_FORMAT_SETTING: &str = "kv.value";
 /// The setting that maps keys to partitions.
-const PARTITIONER_SETTING: &str = "kv.partitioner";
+pub(super) const PARTITIONER_SETTING: &str = "kv.partitioner";
 
 /// The formats and partitioning of a table's rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -140,13 +141,13 @@ impl fmt::Display for Layout {
 
 /// Rejects a change of a table's formats or partitioner, which would hide existing rows or change their meaning.
 pub fn check_change(current: &Overrides, new: &Overrides) -> Result<(), Refusal> {
+    check_table_only_settings(current, new)?;
     let (was, is) = (Layout::from_settings(current), Layout::from_settings(new));
     if !says_table(current) || !says_table(new) || was == is {
         return Ok(());
     }
     let message = format!(
-        "cannot change {KEY_FORMAT_SETTING}, {VALUE_FORMAT_SETTING} or {PARTITIONER_SETTING} of a table: set kv.enable=false, then change them and set kv.enable=true. \
-         Records that do not fit the new format or partitioning will be skipped"
+        "cannot change {KEY_FORMAT_SETTING}, {VALUE_FORMAT_SETTING} or {PARTITIONER_SETTING} of a table: set kv.enable=false, then change them and set kv.enable=true"
     );
     Err(Refusal::new(RefusalKind::Config, message))
 }

@@ -88,6 +88,8 @@ impl Weir {
     }
 
     /// Changes topic settings, by their Kafka names: `db.alter("users", &[("write.caching", "true")])`.
+    ///
+    /// Fails if `kv.enable` or `kv.ttl.ms` would hide or delete existing rows, unless the settings include `kv.accept.loss=true`.
     pub async fn alter(&self, topic: &str, settings: &[(&str, &str)]) -> Result<()> {
         self.kv(topic).table().alter(settings).await
     }

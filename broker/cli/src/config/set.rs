@@ -6,16 +6,23 @@ use clap::Args;
 use node::metadata::record::ConfigRecord;
 use serde::Serialize;
 
-use super::impact::{self, PARTITIONER};
+use super::impact;
 use super::{ResourceArgs, explain_config_error, unknown_setting_error};
-use crate::cluster_args::{ClientArgs, ClusterArgs};
-use crate::confirm::{confirm_on_terminal, warn};
+use crate::cluster_args::{ClientArgs, ClusterArgs, topic_setting};
+use crate::confirm::{confirm, warn};
 use crate::error::{ToolError, bail};
 use crate::name_value::NameValue;
 use crate::output::{Cell, Page, Report, Table, is_interactive};
-use client::Cluster;
 use client::admin::{ConfigChange, Resource, ResourceKind};
-use model::KeyPartitioner;
+use client::{ClientError, Cluster, ErrorCode};
+
+const PARTITIONER: &str = "kv.partitioner";
+/// Tells the broker to apply a change that hides or deletes rows.
+const ACCEPT_LOSS: &str = "kv.accept.loss";
+/// The broker refuses a change because it would hide or delete rows.
+const POLICY_VIOLATION: ErrorCode = ErrorCode(44);
+/// The broker has checked only a part of the rows so far.
+const OPERATION_NOT_ATTEMPTED: ErrorCode = ErrorCode(55);
 
 #[derive(Debug, Args)]
 pub(super) struct SetArgs {
@@ -48,7 +55,7 @@ pub(crate) struct ChangeArgs {
     /// Only validate the change
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask for confirmation, even if the change deletes or hides records
+    /// Confirm a change that deletes or hides records
     #[arg(long, short)]
     yes: bool,
 }
@@ -159,21 +166,41 @@ pub(crate) async fn apply_changes(
     })
 }
 
+/// Sends the changes, and repeats them until the broker has checked all rows.
+async fn send(
+    cluster: &Cluster,
+    resource: &Resource,
+    changes: &[ConfigChange],
+    dry_run: bool,
+) -> Result<(), ClientError> {
+    loop {
+        match cluster.alter_configs(resource, changes, dry_run).await {
+            Err(problem) if problem.code() == Some(OPERATION_NOT_ATTEMPTED) => {}
+            result => return result,
+        }
+    }
+}
+
+async fn explain(cluster: &Cluster, resource: &Resource, changes: &[ConfigChange], problem: ClientError) -> ToolError {
+    let given = changes.iter().map(|it| (it.name(), it.value()));
+    let given: Vec<_> = given.filter(|(name, _)| *name != ACCEPT_LOSS).collect();
+    explain_config_error(cluster, resource, &given, problem).await
+}
+
 async fn alter(
     cluster: &Cluster,
     resource: &Resource,
     changes: &[ConfigChange],
     dry_run: bool,
 ) -> Result<(), ToolError> {
-    let Err(problem) = cluster.alter_configs(resource, changes, dry_run).await else {
-        return Ok(());
-    };
-    let given: Vec<_> = changes.iter().map(|it| (it.name(), it.value())).collect();
-    Err(explain_config_error(cluster, resource, &given, problem).await)
+    match send(cluster, resource, changes, dry_run).await {
+        Ok(()) => Ok(()),
+        Err(problem) => Err(explain(cluster, resource, changes, problem).await),
+    }
 }
 
-/// Prints what the changes would delete or hide, asks for confirmation, and applies them. Adds the partitioner that a
-/// new table needs.
+/// Applies the changes. If they would delete or hide records, prints which, and requires confirmation. Adds the partitioner that the
+/// broker has chosen for a new table to `changes`.
 pub(crate) async fn alter_after_confirmation(
     cluster: &Arc<Cluster>,
     cluster_args: &ClusterArgs,
@@ -185,50 +212,53 @@ pub(crate) async fn alter_after_confirmation(
     if !changes.iter().any(|change| impact::is_risky(resource, change)) {
         return alter(cluster, resource, changes, dry_run).await;
     }
+    let names = |name: &str| changes.iter().any(|it| it.name() == name);
+    let mut accepting = changes.clone();
+    if names("kv.enable") || names("kv.ttl.ms") {
+        accepting.push(ConfigChange::Set(ACCEPT_LOSS.to_owned(), "true".to_owned()));
+    }
+    let may_get_partitioner = names("kv.enable") && !names(PARTITIONER);
+    let partitioner = async || match may_get_partitioner {
+        true => topic_setting(cluster, &resource.name, PARTITIONER).await.ok().flatten(),
+        false => None,
+    };
     // Validate first: a rejected change needs no impact check.
-    alter(cluster, resource, changes, true).await?;
-    let impact = impact::assess(cluster, cluster_args, resource, changes).await;
-    if let Some(partitioner) = impact.partitioner {
-        changes.push(ConfigChange::Set(PARTITIONER.to_owned(), partitioner.to_string()));
-        warn(&format!(
-            "the keys of {resource} are partitioned the way {} do it, so the table gets {PARTITIONER}={partitioner}\n  every producer must {}",
-            partitioner.clients(),
-            partitioner.producer_advice()
-        ));
-    }
-    let is_fnv1a =
-        |it: &ConfigChange| it.name() == PARTITIONER && it.value().trim().parse() == Ok(KeyPartitioner::Fnv1a);
-    if changes.iter().any(is_fnv1a) {
-        check_fnv1a_support(cluster, resource).await?;
-    }
+    alter(cluster, resource, &accepting, true).await?;
+    let old_partitioner = partitioner().await;
+    let mut impact = impact::assess(cluster, cluster_args, resource, changes).await;
     impact.warnings.iter().for_each(|warning| warn(warning));
-    if !impact.blockers.is_empty() && !yes && (dry_run || !is_interactive()) {
-        bail!(
-            "{}\nnothing was changed; to accept this, add --yes",
-            impact.blockers.join("\n")
-        );
-    }
-    impact.blockers.iter().for_each(|blocker| warn(blocker));
-    let is_harmless = impact.warnings.is_empty() && impact.blockers.is_empty();
-    confirm_on_terminal(yes || dry_run || is_harmless, &format!("Change {resource}?"))?;
-    alter(cluster, resource, changes, dry_run).await
-}
-
-/// Fails unless every broker supports `kv.partitioner=fnv1a`, because an older one would silently use murmur2. Support
-/// is detected from the broker's documentation of the setting.
-async fn check_fnv1a_support(cluster: &Cluster, topic: &Resource) -> Result<(), ToolError> {
-    for node in cluster.nodes().await {
-        let entries = cluster.broker(node.id).await?.configs(topic, true).await?;
-        let entry = entries.into_iter().find(|entry| entry.name == PARTITIONER);
-        if !entry
-            .and_then(|entry| entry.documentation)
-            .is_some_and(|text| text.contains("fnv1a"))
-        {
-            bail!(
-                "broker {} runs a release without {PARTITIONER}=fnv1a: upgrade all brokers first",
-                node.id
-            );
+    let mut confirmed = &*changes;
+    match send(cluster, resource, changes, dry_run || !impact.blockers.is_empty()).await {
+        Ok(()) => {}
+        Err(ClientError::Refused {
+            code: POLICY_VIOLATION,
+            message: Some(loss),
+            ..
+        }) => {
+            // Here the way to accept the loss is --yes.
+            let loss = loss.trim_start_matches("Nothing was changed: ");
+            impact
+                .blockers
+                .extend(loss.split(". To accept that").next().map(str::to_owned));
+            confirmed = &accepting;
         }
+        Err(problem) => return Err(explain(cluster, resource, changes, problem).await),
+    }
+    if !impact.blockers.is_empty() {
+        confirm_loss(&impact.blockers, &format!("Change {resource}?"), yes, dry_run)?;
+        alter(cluster, resource, confirmed, dry_run).await?;
+    }
+    if let Some(new) = partitioner().await.filter(|new| Some(new) != old_partitioner.as_ref()) {
+        changes.push(ConfigChange::Set(PARTITIONER.to_owned(), new));
     }
     Ok(())
+}
+
+/// Requires `--yes` or an answer on a terminal. A dry run fails where a script would.
+pub(crate) fn confirm_loss(losses: &[String], question: &str, yes: bool, dry_run: bool) -> Result<(), ToolError> {
+    if !yes && (dry_run || !is_interactive()) {
+        bail!("{}\nnothing was changed; to accept this, add --yes", losses.join("\n"));
+    }
+    losses.iter().for_each(|loss| warn(loss));
+    confirm(yes, question)
 }

@@ -7,8 +7,8 @@ use client::admin::Topic;
 use serde::Serialize;
 
 use crate::cluster_args::{ClientArgs, existing_topic, topic_setting};
+use crate::config::confirm_loss;
 use crate::config::impact::{check_failed_warning, record_count};
-use crate::confirm::{confirm_on_terminal, warn};
 use crate::dynamic_completion;
 use crate::error::{ToolError, bail};
 use crate::output::{Cell, Page, Report};
@@ -28,7 +28,7 @@ pub(super) struct AddPartitionsArgs {
     /// Only validate the change
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask for confirmation, even if the topic is compacted and has records
+    /// Confirm the change for a compacted topic that has records
     #[arg(long, short)]
     yes: bool,
     #[command(flatten)]
@@ -69,8 +69,7 @@ pub(super) async fn run(args: &AddPartitionsArgs) -> Result<(), ToolError> {
     if let Some(warning) = warning.unwrap_or_else(|problem| Some(check_failed_warning(&args.name, problem))) {
         // Validate before prompting, because the broker may reject the change, as it does for a table.
         cluster.create_partitions(&args.name, total, true).await?;
-        warn(&warning);
-        confirm_on_terminal(args.yes || args.dry_run, "Add the partitions?")?;
+        confirm_loss(&[warning], "Add the partitions?", args.yes, args.dry_run)?;
     }
     cluster.create_partitions(&args.name, total, args.dry_run).await?;
     if !args.dry_run {

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use model::{Error, Index, Values};
+use node::metadata::image::{Overrides, ResourceType};
 use serde_json::json;
 use table_api::{ApiError, Change, Operation, Reply, Request, Table, Transaction};
-use tables::{DeclaredIndexes, Topic, WriteId};
-use weir_network::table_conversion;
+use tables::{ACCEPT_LOSS, DeclaredIndexes, Topic, WriteId};
+use weir_network::table_conversion::{self, CheckError};
 
 use super::columns::needs_registry_columns;
 use super::forward::LazyHttpRequest;
@@ -101,17 +102,11 @@ impl TableService {
                 )
             }
             Operation::Alter(settings) => {
-                let settings: Vec<_> = settings.iter().map(|(name, value)| (&**name, &**value)).collect();
-                let (node, names) = (&self.authorizer.node, std::slice::from_ref(&table.name));
-                if settings
+                let changes = settings
                     .iter()
-                    .any(|(name, value)| table_conversion::converts(node, &table.name, name, value))
-                    && let Some(client) = self.groups.client.get()
-                    && let Some(problem) = table_conversion::problem(node, client, names).await
-                {
-                    return Err(Error::invalid(problem).into());
-                }
-                self.with_timeout(topic.alter(&settings)).await?;
+                    .map(|(name, value)| (name.clone(), value.clone()))
+                    .collect();
+                self.alter(&topic, changes).await?;
                 Reply::Document(json!({ "settings": settings.len() }))
             }
             Operation::DropIndex(index) => {
@@ -119,6 +114,23 @@ impl TableService {
             }
         };
         Ok((Outcome::Reply(reply), declared))
+    }
+
+    /// Sets topic settings, unless that would hide or delete rows and they do not accept it.
+    async fn alter(&self, topic: &Topic, mut changes: Overrides) -> Result<()> {
+        let node = &*self.authorizer.node;
+        let mut settings = node.image().overrides(ResourceType::Topic, topic.name()).clone();
+        settings.extend(changes.clone());
+        changes.remove(ACCEPT_LOSS);
+        let client = self.groups.client.get();
+        let added = table_conversion::check((node, client), topic.name(), settings, table_conversion::deadline());
+        let added = added.await.map_err(|error| match error {
+            CheckError::Loss(_) => Error::invalid(error.to_string()),
+            CheckError::Unfinished { .. } => Error::Unavailable(error.to_string()),
+        })?;
+        changes.extend(added.map(|(name, value)| (name.to_owned(), value)));
+        let changes: Vec<_> = changes.iter().map(|(name, value)| (&**name, &**value)).collect();
+        self.with_timeout(topic.alter(&changes)).await
     }
 
     /// The table, limited to the partitions of the keys that the operation uses.

@@ -1,19 +1,23 @@
 //! Validates config changes on the receiving broker before the controller stores them. TLS and SASL changes must be
 //! sent to the affected broker, which has the files; if one cannot be applied, the whole request is rejected. Also
-//! validates cordoning of log directories and conversions of topics to tables ([`table_conversion`]).
+//! validates cordoning of log directories, and changes that can hide or delete a table's rows ([`table_conversion`]).
 
 use std::sync::Arc;
 
+use bytes::BytesMut;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, ApiKey, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
-    alter_configs_response, incremental_alter_configs_response,
+    alter_configs_request, alter_configs_response, incremental_alter_configs_request,
+    incremental_alter_configs_response,
 };
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::protocol::{Encodable, StrBytes};
 use node::metadata::image::{CORDONED, Overrides, ResourceType};
+use tables::ACCEPT_LOSS;
+use weir_config::describe::is_weir_specific;
 use weir_network::authorization::{self, CLUSTER, Operation};
 use weir_network::connection::{Outcome, Request};
-use weir_network::table_conversion;
+use weir_network::table_conversion::{self, CheckError};
 
 use super::incremental_alter_configs::{APPEND, DELETE, SET, SUBTRACT};
 use super::{Context, Handler, forward, reply};
@@ -22,11 +26,10 @@ use super::{Context, Handler, forward, reply};
 pub(super) struct ConfigChange {
     /// If false, the settings that the request omits are reset.
     is_incremental: bool,
+    validate_only: bool,
     resources: Vec<Resource>,
     /// Whether the broker settings need validation.
     checks_broker: bool,
-    /// The topics to check before they become tables.
-    new_tables: Vec<String>,
 }
 
 struct Resource {
@@ -47,19 +50,28 @@ pub(super) fn change_to_validate(context: &Context, request: &Request) -> Option
     let checks_broker = (alters_listeners || change.cordoned_dir_values(context).next().is_some())
         && is_allowed()
         && (alters_listeners || change.cordon_error(context).is_some());
-    (change.checks_broker, change.new_tables) = (checks_broker, change.topics_becoming_tables(context, request));
-    (checks_broker || !change.new_tables.is_empty()).then_some(change)
+    change.checks_broker = checks_broker;
+    (checks_broker || change.resources.iter().any(Resource::has_table_settings)).then_some(change)
 }
 
 /// Rejects an invalid change, and routes a valid one.
-pub(super) fn validate(context: &Arc<Context>, request: Request, change: ConfigChange, handler: Handler) -> Outcome {
+pub(super) fn validate(
+    context: &Arc<Context>,
+    mut request: Request,
+    mut change: ConfigChange,
+    handler: Handler,
+) -> Outcome {
     let context = context.clone();
     Outcome::later(async move {
-        if let Some(registry) = context.registry.get()
-            && let Some(problem) =
-                table_conversion::problem(&context.node, registry.internal_client(), &change.new_tables).await
-        {
-            return change.reject(&request, &problem);
+        if let Err(error) = change.check_tables(&context, &request).await {
+            let code = match error {
+                CheckError::Loss(_) => ResponseError::PolicyViolation,
+                CheckError::Unfinished { .. } => ResponseError::OperationNotAttempted,
+            };
+            return change.reject(&request, code, &error.to_string());
+        }
+        if let Err(reason) = change.write(&mut request) {
+            return Outcome::Close(reason.into());
         }
         if !change.checks_broker {
             return forward::route(&context, request, handler);
@@ -67,7 +79,7 @@ pub(super) fn validate(context: &Arc<Context>, request: Request, change: ConfigC
         let shared = context.clone();
         match tokio::task::spawn_blocking(move || (change.validation_error(&shared), change)).await {
             Ok((None, _)) => forward::route(&context, request, handler),
-            Ok((Some(problem), change)) => change.reject(&request, &problem),
+            Ok((Some(problem), change)) => change.reject(&request, ResponseError::InvalidRequest, &problem),
             Err(error) => Outcome::Close(error.to_string().into()),
         }
     })
@@ -78,55 +90,99 @@ impl ConfigChange {
         let is_incremental = request.header.api.is(ApiKey::IncrementalAlterConfigs);
         let mut resources = Vec::new();
         let mut add = |kind, name, settings| resources.push(Resource { kind, name, settings });
-        if is_incremental {
-            for it in request.decode::<IncrementalAlterConfigsRequest>().ok()?.resources {
+        let validate_only = if is_incremental {
+            let body = request.decode::<IncrementalAlterConfigsRequest>().ok()?;
+            for it in body.resources {
                 let settings = it
                     .configs
                     .into_iter()
                     .map(|it| (it.name, it.config_operation, it.value));
                 add(it.resource_type, it.resource_name, settings.collect());
             }
+            body.validate_only
         } else if request.header.api.is(ApiKey::AlterConfigs) {
-            for it in request.decode::<AlterConfigsRequest>().ok()?.resources {
+            let body = request.decode::<AlterConfigsRequest>().ok()?;
+            for it in body.resources {
                 let settings = it.configs.into_iter().map(|it| (it.name, SET, it.value));
                 add(it.resource_type, it.resource_name, settings.collect());
             }
+            body.validate_only
         } else {
             return None;
-        }
+        };
         Some(ConfigChange {
             is_incremental,
+            validate_only,
             resources,
             checks_broker: false,
-            new_tables: Vec::new(),
         })
     }
 
-    /// The topics that the request converts to tables, among those that its sender may alter.
-    fn topics_becoming_tables(&self, context: &Context, request: &Request) -> Vec<String> {
-        // Exempt the `weir` CLI, which has its own check and prompt, and cluster links, which copy an existing table.
-        // Trusting the client id is safe, because this check is not access control.
-        if matches!(request.header.client_id.as_deref(), Some("weir" | "weir-link")) {
-            return Vec::new();
+    /// Replaces the request's body with this change.
+    fn write(&self, request: &mut Request) -> Result<(), String> {
+        // The two request types have nearly the same fields but no common trait.
+        macro_rules! encode {
+            ($request:ty, $module:ident, $with_operation:expr) => {{
+                let resources = self.resources.iter().map(|resource| {
+                    let configs = resource.settings.iter().map(|(name, operation, value)| {
+                        let config = $module::AlterableConfig::default();
+                        $with_operation(
+                            config.with_name(name.clone()).with_value(value.clone()),
+                            *operation,
+                        )
+                    });
+                    $module::AlterConfigsResource::default()
+                        .with_resource_type(resource.kind)
+                        .with_resource_name(resource.name.clone())
+                        .with_configs(configs.collect())
+                });
+                let (body, mut bytes) = (
+                    <$request>::default().with_resources(resources.collect()),
+                    BytesMut::new(),
+                );
+                let body = body.with_validate_only(self.validate_only);
+                body.encode(&mut bytes, request.header.api_version)
+                    .map(|()| bytes.freeze())
+            }};
         }
-        let (connection, kind) = (&request.connection, authorization::ResourceType::Topic);
-        let topics = self.resources.iter().filter(|it| it.kind == ResourceType::Topic.code());
-        let converted = topics.filter(|topic| {
-            let converts = topic.settings.iter().any(|(name, operation, value)| {
-                *operation == SET
-                    && table_conversion::converts(
-                        &context.node,
-                        &topic.name,
-                        name,
-                        value.as_deref().unwrap_or_default(),
-                    )
-            });
-            converts
-                && context
-                    .access
-                    .may(connection, Operation::AlterConfigs, kind, &topic.name)
-        });
-        converted.map(|topic| topic.name.to_string()).collect()
+        let body = match self.is_incremental {
+            true => encode!(
+                IncrementalAlterConfigsRequest,
+                incremental_alter_configs_request,
+                incremental_alter_configs_request::AlterableConfig::with_config_operation
+            ),
+            false => encode!(AlterConfigsRequest, alter_configs_request, |config, _| config),
+        };
+        request.body = body.map_err(|error| error.to_string())?;
+        Ok(())
+    }
+
+    /// Checks the rows of the topics whose table settings change. Removes [`ACCEPT_LOSS`], and adds the partitioners of new tables.
+    async fn check_tables(&mut self, context: &Context, request: &Request) -> Result<(), CheckError> {
+        // A cluster link copies the settings of an existing table. Trusting the client id is safe, because this is not access control.
+        let is_link = request.header.client_id.as_deref() == Some("weir-link");
+        let client = context.registry.get().map(|registry| registry.internal_client());
+        let (kind, deadline) = (authorization::ResourceType::Topic, table_conversion::deadline());
+        for topic in &mut self.resources {
+            if !topic.has_table_settings() {
+                continue;
+            }
+            let mut kept = (context.node.image().overrides(ResourceType::Topic, &topic.name)).clone();
+            kept.retain(|name, _| self.is_incremental || is_weir_specific(name));
+            let settings = topic.apply_to_overrides(kept, |_| Vec::new());
+            topic.settings.retain(|(name, ..)| name.as_str() != ACCEPT_LOSS);
+            let cannot_fail = self.validate_only && tables::take_accept_loss(&mut settings.clone());
+            let is_allowed = (context.access).may(&request.connection, Operation::AlterConfigs, kind, &topic.name);
+            if is_allowed && !is_link && !cannot_fail {
+                let added = table_conversion::check((&*context.node, client), &topic.name, settings, deadline).await?;
+                if let Some((name, value)) = added {
+                    // The request may have deleted the setting.
+                    topic.settings.retain(|(other, ..)| other.as_str() != name);
+                    topic.settings.push((name.into(), SET, Some(value.into())));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// The broker resources with TLS or SASL changes, each with its broker id.
@@ -182,8 +238,8 @@ impl ConfigChange {
         checked.err().map(|error| error.to_string())
     }
 
-    fn reject(&self, request: &Request, problem: &str) -> Outcome {
-        let code = ResponseError::InvalidRequest.code();
+    fn reject(&self, request: &Request, error: ResponseError, problem: &str) -> Outcome {
+        let code = error.code();
         let problem = Some(StrBytes::from_string(format!("Nothing was changed: {problem}")));
         // The two response types have the same fields but no common trait.
         macro_rules! refusal {
@@ -207,6 +263,10 @@ impl ConfigChange {
 }
 
 impl Resource {
+    fn has_table_settings(&self) -> bool {
+        self.kind == ResourceType::Topic.code() && self.settings.iter().any(|(name, ..)| name.starts_with("kv."))
+    }
+
     /// `list` returns the current elements of a list setting.
     fn apply_to_overrides(&self, mut overrides: Overrides, list: impl Fn(&str) -> Vec<String>) -> Overrides {
         for (name, operation, value) in &self.settings {

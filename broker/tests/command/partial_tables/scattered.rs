@@ -130,7 +130,10 @@ fn fill_and_convert(broker: &Weir, replicas: u32) {
         )
     };
     broker.ok(&["produce", "p", "-K", "="], &(0..ROWS).map(record).collect::<String>());
-    retry_cli(broker, "config set cleanup.policy=compact kv.enable=true --topic p");
+    retry_cli(
+        broker,
+        "config set cleanup.policy=compact kv.enable=true --topic p --yes",
+    );
     assert_eq!(
         retry_http(broker, "POST /kv/p", r#"{"indexes":"city+age age bio:text"}"#).status,
         200

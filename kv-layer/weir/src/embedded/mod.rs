@@ -38,6 +38,13 @@ impl Table {
         }
     }
 
+    /// Changes the topic's settings, unless that would hide or delete rows.
+    pub(crate) async fn alter(&self, settings: &[(&str, &str)]) -> Result<()> {
+        let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
+        let changes = settings.iter().map(owned).collect();
+        self.db.tables().alter_checked(self.topic.name(), changes).await
+    }
+
     /// Returns a handle for reads in this read mode.
     pub(crate) fn with_read_mode(mut self, reading: model::Reading) -> Self {
         self.topic = self.topic.reading(reading);

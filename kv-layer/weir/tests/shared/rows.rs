@@ -149,9 +149,12 @@ pub(crate) async fn non_json_records_are_skipped_after_switch_to_json(db: Weir) 
     let rows = [("ana", r#"{"age":31}"#), ("bo", "raw"), ("cy", "[1]"), ("di", "raw")];
     raw.put_many(rows).await.unwrap();
     db.alter("users", &[("kv.enable", "false")]).await.unwrap();
-    db.alter("users", &[("kv.value", "json"), ("kv.enable", "true")])
-        .await
-        .unwrap();
+    let to_json = [("kv.value", "json"), ("kv.enable", "true"), ("kv.accept.loss", "true")];
+    let refused = db.alter("users", &to_json[..2]).await.unwrap_err().to_string();
+    assert!(refused.contains("3 of the records of users have a value"), "{refused}");
+    db.alter("users", &to_json).await.unwrap();
+    let refused = db.alter("users", &[("kv.ttl.ms", "1800")]).await.unwrap_err();
+    assert!(refused.to_string().contains("kv.ttl.ms=1800"), "{refused}");
     assert_eq!(users.all().await, Ok(vec![user("ana", 31)]));
     assert_eq!((users.all().count().await, raw.len().await), (Ok(1), Ok(1)));
     assert_eq!((users.get("bo").await, users.exists("bo").await), (Ok(None), Ok(false)));

@@ -1,11 +1,10 @@
 //! What a config change would delete or hide, determined before it is made.
 //!
-//! A failed check is a warning, never an error: the user may have permission to alter a topic but not to read it.
+//! The broker itself checks what `kv.enable` and `kv.ttl.ms` do to a table's rows. A check that fails here needs confirmation like a
+//! loss: the user may have permission to alter a topic but not to read it.
 
 mod columns;
-mod key_scan;
 mod retention;
-mod table;
 mod tiers;
 
 use std::sync::Arc;
@@ -13,7 +12,6 @@ use std::sync::Arc;
 use client::Cluster;
 use client::admin::{ConfigChange, ConfigSource, Resource, ResourceKind, Topic};
 use files::Settings;
-use model::KeyPartitioner;
 use node::config::topic::synonyms_of;
 use weir_config::properties::topic_property;
 
@@ -22,9 +20,8 @@ use crate::error::ToolError;
 use crate::remote::report::TIERING_SETTING;
 pub(crate) use retention::record_count;
 
-pub(super) const PARTITIONER: &str = "kv.partitioner";
 /// The topic settings that affect which records are deleted or hidden, or how they are read.
-const RISKY_SETTINGS: [&str; 12] = [
+const RISKY_SETTINGS: [&str; 8] = [
     "cleanup.policy",
     "retention.ms",
     "retention.bytes",
@@ -32,22 +29,16 @@ const RISKY_SETTINGS: [&str; 12] = [
     model::columns::SETTING,
     "kv.enable",
     "kv.ttl.ms",
-    "kv.key",
-    "kv.value",
-    "kv.invalid",
-    PARTITIONER,
     TIERING_SETTING,
 ];
 
 /// The consequences of a change.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Impact {
-    /// Intended data loss. Without a terminal it is printed, and the change is applied.
+    /// Effects that lose no data.
     pub(super) warnings: Vec<String>,
-    /// Data loss as a side effect. The user must confirm the change.
+    /// Data loss, which the user must confirm.
     pub(super) blockers: Vec<String>,
-    /// The partitioner to set along with the change, because the topic's keys were written with it.
-    pub(super) partitioner: Option<KeyPartitioner>,
 }
 
 /// Whether a change could delete or hide records.
@@ -84,7 +75,7 @@ pub(super) async fn assess(
                 && !(is_default && cluster.is_deleted(&topic.name, topic.id).await)
             {
                 impact
-                    .warnings
+                    .blockers
                     .push(check_failed_warning(&format!("topic {}", topic.name), problem));
             }
         }
@@ -92,7 +83,7 @@ pub(super) async fn assess(
     };
     if let Err(problem) = assessed.await {
         impact
-            .warnings
+            .blockers
             .push(check_failed_warning(&resource.to_string(), problem));
     }
     impact
@@ -128,12 +119,9 @@ async fn assess_topic(
     for change in changes.iter().filter(|it| !(is_default && is_overridden(it.name()))) {
         apply(change, &mut after);
     }
-    let may_choose_partitioner = !is_overridden(PARTITIONER) && changes.iter().all(|it| it.name() != PARTITIONER);
-    let of_table = table::assess(cluster, topic, &before, &after, may_choose_partitioner, impact).await;
     columns::assess(cluster, args, &topic.name, &before, &after, impact).await;
     tiers::assess(cluster, args, topic, &before, &after, impact).await;
-    retention::assess(cluster, args, topic, &before, &after, &mut impact.warnings).await?;
-    of_table
+    retention::assess(cluster, args, topic, &before, &after, &mut impact.blockers).await
 }
 
 /// Returns the risky changes under their topic-level names. Each unset is replaced by the value that would then apply.

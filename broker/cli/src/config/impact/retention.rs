@@ -12,6 +12,9 @@ use crate::partitions::{offset_queries, partitions_of};
 use crate::time::format_time;
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
+/// A record counts as deleted by a new `retention.ms` if it would expire this soon. A value in the wrong unit expires even fresh records
+/// within it.
+const HORIZON_MINUTES: i64 = 10;
 
 pub(super) async fn assess(
     cluster: &Cluster,
@@ -19,7 +22,7 @@ pub(super) async fn assess(
     topic: &Topic,
     before: &Settings,
     after: &Settings,
-    warnings: &mut Vec<String>,
+    losses: &mut Vec<String>,
 ) -> Result<(), ToolError> {
     let lowered_under = |policy: &str, name: &str| {
         let in_force = |settings| limit_setting(settings, name).filter(|_| has_value(settings, CLEANUP_POLICY, policy));
@@ -36,25 +39,26 @@ pub(super) async fn assess(
         return Ok(());
     }
     match lag_ms {
-        Some(_) if !has_value(before, CLEANUP_POLICY, "compact") => warnings.push(format!(
+        Some(_) if !has_value(before, CLEANUP_POLICY, "compact") => losses.push(format!(
             "compaction will delete all but the latest record of each key in {name}, and all records without a key; the topic has up \
              to {records} records"
         )),
-        Some(ms) => warnings.push(format!(
+        Some(ms) => losses.push(format!(
             "with min.compaction.lag.ms={ms}, compaction can delete overwritten records of {name} that are kept now"
         )),
         None => {}
     }
     if let Some(ms) = retention_ms {
-        let cutoff = jiff::Timestamp::now().as_millisecond().saturating_sub(ms);
+        let cutoff = (jiff::Timestamp::now().as_millisecond() + HORIZON_MINUTES * 60_000).saturating_sub(ms);
         let older = record_count_before(cluster, topic, OffsetSpec::Time(cutoff)).await?;
         if older > 0 {
-            warnings.push(format!(
-                "retention.ms={ms} will delete up to {older} of the {records} records of {name}: those written before {}",
+            losses.push(format!(
+                "retention.ms={ms} will delete up to {older} of the {records} records of {name} within {HORIZON_MINUTES} minutes: those \
+                 written before {}",
                 format_time(cutoff)
             ));
         } else if !has_value(before, CLEANUP_POLICY, "delete") {
-            warnings.push(format!(
+            losses.push(format!(
                 "retention.ms={ms} will apply to {name}: each of its {records} records is deleted at that age, even the latest of a key"
             ));
         }
@@ -71,7 +75,7 @@ pub(super) async fn assess(
         };
         let excess: u64 = sizes.iter().map(|size| size.saturating_sub(bytes.unsigned_abs())).sum();
         if excess > 0 {
-            warnings.push(format!(
+            losses.push(format!(
                 "retention.bytes={bytes} will delete up to {} of the oldest records of {name}",
                 human_bytes(excess)
             ));

@@ -131,13 +131,15 @@ async fn duplicate_from_before_table_conversion_skips_row_validation() {
         (result[0].1.error_code, result[0].1.base_offset)
     };
     assert_eq!(send(0).await, (0, 0));
-    let enable = AlterableConfig::default()
-        .with_name(text("kv.enable"))
-        .with_value(Some(text("true")));
+    let enable = ["kv.enable", "kv.accept.loss"].map(|name| {
+        AlterableConfig::default()
+            .with_name(text(name))
+            .with_value(Some(text("true")))
+    });
     let topic = AlterConfigsResource::default()
         .with_resource_type(2)
         .with_resource_name(text("t"))
-        .with_configs(vec![enable]);
+        .with_configs(enable.into());
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![topic]);
     assert_eq!(node.call(1, &request).await.responses[0].error_code, 0);
     assert_eq!(send(0).await, (0, 0));

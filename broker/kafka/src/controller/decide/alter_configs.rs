@@ -1,5 +1,5 @@
 //! IncrementalAlterConfigs (api key 44), versions 0 and 1, and AlterConfigs (api key 33), versions 0 to 2, which
-//! replaces all overrides of a resource.
+//! replaces all overrides of a resource. It keeps Weir's own settings if it omits them, because its sender may not know them.
 //!
 //! Each resource is changed atomically, and all changes go into one batch. Broker loggers (type 8) are not stored in
 //! the metadata; the request handler deals with them.
@@ -21,12 +21,12 @@ use node::metadata::decide::{ConfigBudget, MAX_RECORDS_PER_OPERATION, check_leng
 use node::metadata::image::{Overrides, ResourceType};
 use node::metadata::record::{MAX_STRING_LEN, Record};
 use node::metadata::topic_name::validate_topic_name;
+use weir_config::describe::is_weir_specific;
 use weir_view::{PRECONDITION_FAILED, PRECONDITION_PREFIX};
 
 use super::{ApiError, Context, Decision, occurrences};
 use crate::error_fields::ErrorFields;
 
-const BROKER_RESOURCE_TYPE: i8 = ResourceType::Broker as i8;
 /// The code of the operation that needs no value.
 const DELETE_OPERATION: i8 = 1;
 
@@ -46,8 +46,7 @@ impl Operation {
             DELETE_OPERATION => Ok(Self::Delete),
             2 => Ok(Self::Append),
             3 => Ok(Self::Subtract),
-            // Kafka's controller fails on an unknown operation with this error and no message.
-            _ => Err(ApiError::code_only(ResponseError::UnknownServerError)),
+            _ => Err(ApiError::invalid_request(format!("Unknown operation type {code}."))),
         }
     }
 }
@@ -126,6 +125,10 @@ fn alter_resource(
             }
         }
     }
+    if kind == ResourceType::Link {
+        let checked = link::definition::check_credentials(current, &overrides, &altered);
+        checked.map_err(|problem| ApiError::new(ResponseError::InvalidConfig, problem))?;
+    }
     let altered = altered.into_iter();
     Ok(configure(&context.plain(), budget, kind, name, &overrides, altered)?)
 }
@@ -186,11 +189,8 @@ fn replace_resource(
         .iter()
         .filter(|(name, _)| kind == ResourceType::Topic && link::definition::is_mark(name));
     overrides.extend(marks.map(|(name, value)| (name.clone(), value.clone())));
-    // A view keeps its owner if the request omits it.
-    for (name, value) in tables::VIEW_OWNER_SETTINGS
-        .iter()
-        .filter_map(|it| current.get_key_value(*it))
-    {
+    let is_kept = |name: &str| matches!(kind, ResourceType::Topic | ResourceType::Broker) && is_weir_specific(name);
+    for (name, value) in current.iter().filter(|(name, _)| is_kept(name)) {
         overrides.entry(name.clone()).or_insert_with(|| value.clone());
     }
     let properties: BTreeSet<&str> = current.keys().chain(overrides.keys()).map(String::as_str).collect();
@@ -213,11 +213,7 @@ fn check_configs(resource: &AlterConfigsResource) -> Result<(), ApiError> {
         if config.value.is_none() && config.config_operation != DELETE_OPERATION {
             return Err(null_value_error(name));
         }
-        Operation::from_code(config.config_operation).map_err(|error| match resource.resource_type {
-            // In Kafka the broker validates broker resources first, with a different error.
-            BROKER_RESOURCE_TYPE => ApiError::code_only(ResponseError::InvalidRequest),
-            _ => error,
-        })?;
+        Operation::from_code(config.config_operation)?;
         check_lengths(name, config.value.as_deref())?;
     }
     Ok(())
