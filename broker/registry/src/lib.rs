@@ -230,13 +230,14 @@ impl Registry {
     ) -> Result<Decision, ApiError> {
         let (this, request, state, authorizer) =
             (self.clone(), request.clone(), cache.state.clone(), authorizer.clone());
-        let work = move || match this.topic.has_no_legacy_readers() {
-            true => decide(&request, &state, &this.parsed_schemas, &*authorizer),
-            false => decide_before_upgrade(&request, &state, &this.parsed_schemas, &*authorizer, NEEDS_LEVEL_2),
+        let work = move || {
+            let decision = match this.topic.has_no_legacy_readers() {
+                true => decide(&request, &state, &this.parsed_schemas, &*authorizer),
+                false => decide_before_upgrade(&request, &state, &this.parsed_schemas, &*authorizer, NEEDS_LEVEL_2),
+            }?;
+            this.check_unused(&request, &decision).map(|()| decision)
         };
-        let decision = self.run_blocking(&self.request_permits, work).await??;
-        self.check_unused(request, &decision)?;
-        Ok(decision)
+        self.run_blocking(&self.request_permits, work).await?
     }
 
     /// Rejects the permanent deletion of a table's schemas, without which its rows cannot be read.
