@@ -116,7 +116,7 @@ async fn delete(args: &DeleteArgs) -> Result<(), ToolError> {
     confirm(args.yes, &format!("Delete {}?", args.names.join(", ")))?;
     let mut outcomes = Outcomes::new("user", "deleted");
     // Users who delete themselves lose their session with the credential that it uses, so that one goes last.
-    let own = match args.client.settings()?.security.sasl().map(|it| it.mechanism()) {
+    let own = match args.client.cluster.settings()?.security.sasl().map(|it| it.mechanism()) {
         Some(name) if name == Mechanism::Scram(Hash::Sha512).name() => Hash::Sha512,
         _ => Hash::Sha256,
     };
