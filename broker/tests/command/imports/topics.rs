@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{assert_contains, import, rows};
+use super::{import, rows};
 use crate::harness::{Weir, captured};
 
 fn export(weir: &Weir, format: &str) -> Vec<u8> {
