@@ -4,7 +4,7 @@ use std::io::Write;
 use std::net::TcpStream;
 
 use crate::harness::Weir;
-use crate::tables::http;
+use crate::tables::{http, start};
 
 /// The status of a GET. Reads no body, which a watch never ends.
 fn status(address: &str, path: &str, headers: &str) -> u16 {
@@ -18,7 +18,7 @@ fn status(address: &str, path: &str, headers: &str) -> u16 {
 #[test]
 fn cross_site_get_commits_no_offsets() {
     let allowed = ["--set", "weir.http.allowed.origins=https://app.example"];
-    let weir = Weir::open(tempfile::tempdir().unwrap(), &allowed);
+    let weir = start(&allowed);
     assert!(http(&weir, "PUT /kv/t/a", &[], "{}").status < 300);
     let watch = |header: &str| {
         status(
