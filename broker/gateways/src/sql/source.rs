@@ -162,7 +162,7 @@ impl Source for CallerCatalog {
     }
 
     async fn topic(&self, name: &str) -> Result<Option<Topic>> {
-        check_acls_current(&self.catalog.service.authorizer, &self.caller)?;
+        check_caller(&self.catalog.service.authorizer, &self.caller)?;
         if !self.may_describe(name) {
             return Ok(None);
         }
