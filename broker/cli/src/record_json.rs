@@ -44,8 +44,9 @@ pub(super) struct Header {
 pub(super) struct RecordJson<'a> {
     pub(super) topic: &'a str,
     pub(super) partition: i32,
-    /// The number of partitions of the topic.
-    pub(super) partition_count: i32,
+    /// The number of partitions of the topic, if the Java client would have put the key in another one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) partition_count: Option<i32>,
     pub(super) offset: i64,
     /// ms since the epoch, −1 for none.
     pub(super) timestamp: i64,
@@ -55,7 +56,7 @@ pub(super) struct RecordJson<'a> {
     pub(super) headers: Vec<Header>,
 }
 
-/// A record to produce. Its original topic and offset are ignored. Unknown fields are rejected, because a
+/// A record to produce. Its original offset is ignored. Unknown fields are rejected, because a
 /// misspelled `value` would turn the record into a tombstone.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -65,8 +66,7 @@ pub(super) struct NewRecordJson {
     key: Option<Text>,
     value: Option<Text>,
     headers: Vec<Header>,
-    #[serde(rename = "topic")]
-    _topic: IgnoredAny,
+    topic: Option<String>,
     partition: Option<u32>,
     partition_count: Option<u32>,
     #[serde(rename = "offset")]
@@ -139,6 +139,7 @@ pub(super) fn parse(line: &[u8], now_ms: i64) -> Result<(NewRecord, Origin), Str
         Text::Encoded { .. } => Err("a header's name must be a string".to_owned()),
     });
     let origin = Origin {
+        topic: record.topic.unwrap_or_default(),
         partition: record.partition,
         partition_count: record.partition_count,
     };
@@ -168,7 +169,7 @@ mod tests {
         let written = RecordJson {
             topic: "t",
             partition: 0,
-            partition_count: 3,
+            partition_count: Some(3),
             offset: 5,
             timestamp: 7,
             timestamp_type: "create",

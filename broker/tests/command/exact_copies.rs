@@ -112,6 +112,7 @@ fn table_restore_after_compaction_is_exact_or_fails() {
 fn table_restore_does_not_stop_at_a_record_dated_ahead() {
     let (weir, place) = (Weir::start(), tempfile::tempdir().unwrap());
     let place = place.path().display();
+    ok(&weir, "kv create t", "");
     ok(&weir, "kv put t a {}", "");
     ok(&weir, &format!("kv snapshot t {place}"), "");
     let now = moment();

@@ -11,6 +11,7 @@ use crate::error::ToolError;
 use crate::output::{write_json_line, write_yaml_document};
 use crate::record_json::{Header, RecordJson, Text, timestamp_type_name};
 use client::admin::TopicPartition;
+use client::produce::partition_of;
 
 const BUFFER_BYTES: usize = 1 << 20;
 
@@ -122,10 +123,12 @@ fn to_json<'a>(
     record: &Record,
     kind: TimestampType,
 ) -> RecordJson<'a> {
+    let count = partition_counts.get(&at.0).map_or(0, |count| *count).max(at.1 + 1);
+    let is_elsewhere = |key: &[u8]| partition_of(key, count as usize) != at.1 as usize;
     RecordJson {
         topic: &at.0,
         partition: at.1,
-        partition_count: partition_counts.get(&at.0).map_or(0, |count| *count).max(at.1 + 1),
+        partition_count: record.key.as_deref().is_some_and(is_elsewhere).then_some(count),
         offset: record.offset,
         timestamp: record.timestamp,
         timestamp_type: timestamp_type_name(kind),

@@ -123,7 +123,14 @@ impl Input {
     fn read_json(&mut self, source: impl Read, sender: &mpsc::Sender<Vec<NewRecord>>) -> Result<(), String> {
         let mut objects = Objects::new(SOURCE_NAME).with_limit(self.limit);
         for_each_chunk(source, sender, |chunk, records| {
-            for (_, object) in objects.push(chunk)? {
+            let complete = objects.push(chunk)?;
+            // One record alone does not show which partitioner has placed it.
+            for (_, object) in complete.iter().filter(|_| self.count == 0) {
+                if let Ok((record, origin)) = record_json::parse(object, 0) {
+                    self.options.placement.observe(record.key.as_deref(), &origin);
+                }
+            }
+            for (_, object) in complete {
                 records.extend(self.parse_record(object)?);
             }
             Ok(())
@@ -208,7 +215,7 @@ impl Input {
         }
     }
 
-    fn parse_json(&self, bytes: &[u8]) -> Result<Option<NewRecord>, String> {
+    fn parse_json(&mut self, bytes: &[u8]) -> Result<Option<NewRecord>, String> {
         if bytes.trim_ascii().is_empty() {
             return Ok(None);
         }
@@ -222,7 +229,7 @@ impl Input {
             record.key = Some(self.key_from(fields, record.value.as_deref())?);
         }
         record.headers.extend(self.options.headers.iter().cloned());
-        let partition = self.options.placement.partition(record.key.as_deref(), origin);
+        let partition = self.options.placement.partition(record.key.as_deref(), &origin);
         record.partition = partition
             .map_err(|problem| format!("record {} of standard input cannot be copied: {problem}", self.count))?;
         Ok(Some(record))
@@ -281,7 +288,7 @@ impl Input {
             headers: self.options.headers.clone(),
             partition: match self.options.placement {
                 Placement::Fixed(partition) => Some(partition),
-                Placement::ByKey | Placement::Copied(_) => None,
+                Placement::ByKey | Placement::Copied(..) => None,
             },
             timestamp: now_ms(),
         }

@@ -240,7 +240,7 @@ pub(super) fn run(args: &ProduceArgs) -> Result<(), ToolError> {
         let placement = match args.partition {
             Some(partition) => Placement::Fixed(partition),
             None if args.repartition || partitioner.is_some() || !args.key_fields.is_empty() => Placement::ByKey,
-            None => Placement::Copied(topic.partitions.len() as u32),
+            None => Placement::Copied(topic.partitions.len() as u32, Default::default()),
         };
         let partitioner = partitioner.unwrap_or(partition_of);
         let key_fields = KeyFields::for_topic(&cluster, &args.topic, &args.key_fields).await?;
