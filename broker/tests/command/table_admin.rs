@@ -147,7 +147,7 @@ fn skipped_records_are_listed_with_their_causes() {
     check(&weir, "kv skipped valid", "", 0, "valid has no skipped records");
     ok(&weir, "topic create t -c kv.key=int -c kv.invalid=skip", "");
     // Key 2 is corrected, 3 is deleted, 4 loses its row, and 5 is invalid twice.
-    let records = "1:{}\n2:bad\n3:bad\n4:{}\n5:bad\nx:{}\n2:{}\n3:\n4:{\"a\":}\n5:[1]\nkeyless\n";
+    let records = "1:{}\n2:bad\n3:bad\n4:{}\n5:bad\nx:{}\n2:{}\n3:\n4:{\"a\":}\n5:[1]\n:keyless\n";
     ok(&weir, "produce t -K : -Z -z lz4", records);
     ok(
         &weir,
