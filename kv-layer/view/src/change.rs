@@ -40,7 +40,7 @@ pub enum ChangeKind {
     Delete = 2,
     /// The value is an event for the key's group.
     Add = 3,
-    /// The source record is invalid, and has removed its key's row from the source table. The value is the error message.
+    /// The source record is invalid, but its key's previous row is known to be gone. The value is the error message.
     InvalidRow = 4,
     /// The source record is invalid, and changes nothing if it is skipped. The value is the error message.
     Invalid = 5,

@@ -26,6 +26,7 @@ use types::{RowTypes, TypeCache};
 const MAX_REASON_BYTES: usize = 200;
 const NEEDS_UPSERT: &str = "the record is a change event, so the view would count a row once for each of its versions: \
                             create the view again with --upsert";
+const INCOMPARABLE: &str = "a field has a type that --where cannot compare: declare its type with --columns";
 /// The key of the only row of an aggregate without groups and windows.
 pub(crate) const GLOBAL_GROUP_KEY: &str = "all";
 
@@ -101,14 +102,6 @@ fn invalid(reason: impl Into<String>) -> DecodeError {
 
 fn invalid_json<E>(_: E) -> DecodeError {
     invalid("the value is not a valid JSON object")
-}
-
-/// The message of the filter's error can quote the row.
-fn filter_error(row: &[u8]) -> DecodeError {
-    match model::json::is_object(row) {
-        true => invalid("a field has a type that --where cannot compare: declare its type with --columns"),
-        false => invalid_json(()),
-    }
 }
 
 fn shortened(mut reason: String) -> String {
@@ -253,12 +246,14 @@ impl Mapper {
         batch.push(target, change);
     }
 
-    /// Whether a row meets the condition. Fails unless it is a JSON object.
-    fn passes_filter(&self, row: &[u8], types: &RowTypes) -> Result<bool, DecodeError> {
-        match &types.filter {
-            Some(filter) => filter.holds(row).map_err(|_| filter_error(row)),
-            None => self.picker.pick(row).map(|_| true).map_err(invalid_json),
-        }
+    /// Whether a row meets the condition, or `None` if a field has the wrong type for it. Fails unless it is a JSON object.
+    fn passes_filter(&self, row: &[u8], types: &RowTypes) -> Result<Option<bool>, DecodeError> {
+        let passes = match &types.filter {
+            Some(filter) if self.definition().version < 2 => filter.holds(row).map(Some),
+            Some(filter) => filter.decide(row),
+            None => self.picker.pick(row).map(|_| Some(true)),
+        };
+        passes.map_err(invalid_json)
     }
 
     pub(crate) fn partition(&self, key: &[u8]) -> i32 {
@@ -349,10 +344,11 @@ impl Mapper {
             false => self.key_from_fields(&row),
         };
         match (self.passes_filter(&row, &*types()?)?, key) {
-            (true, key) => Ok(Some((ChangeKind::Put, key?, row))),
+            (None, key) => Ok(Some((ChangeKind::InvalidRow, key?, INCOMPARABLE.as_bytes().into()))),
+            (Some(true), key) => Ok(Some((ChangeKind::Put, key?, row))),
             // A record that is filtered out need not have a key.
-            (false, Err(DecodeError::Invalid(_))) => Ok(None),
-            (false, key) => Ok(Some((ChangeKind::Delete, key?, EMPTY))),
+            (Some(false), Err(DecodeError::Invalid(_))) => Ok(None),
+            (Some(false), key) => Ok(Some((ChangeKind::Delete, key?, EMPTY))),
         }
     }
 

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use super::{Condition, ExtendedTest, FieldPath, Found, Picker, Test, Value};
 use crate::typed::TypedTest;
-use crate::{Result, instant};
+use crate::{Number, Result, instant};
 
 /// A condition compiled for evaluation on many rows.
 #[derive(Debug, Clone)]
@@ -48,6 +48,11 @@ impl Filter {
     pub fn holds(&self, row: &[u8]) -> Result<bool> {
         let found = self.picker.pick(row)?;
         Ok(self.root.evaluate(&found))
+    }
+
+    /// Like [`Filter::holds`], but `None` if the result depends on a value of the wrong type, such as `"1000"` in `n > 5`.
+    pub fn decide(&self, row: &[u8]) -> Result<Option<bool>> {
+        Ok(self.root.decide(&self.picker.pick(row)?))
     }
 
     /// Like [`Filter::holds`], but faster, for a row that is known to be a valid JSON object.
@@ -108,6 +113,48 @@ impl CompiledCondition {
             CompiledCondition::Or(parts) => parts.iter().any(|part| part.evaluate(found)),
             CompiledCondition::Not(inner) => !inner.evaluate(found),
         }
+    }
+
+    /// Three-valued logic, as in SQL.
+    fn decide(&self, found: &[Found<'_>]) -> Option<bool> {
+        let combine = |parts: &[CompiledCondition], decisive: bool| {
+            let mut result = Some(!decisive);
+            for part in parts {
+                match part.decide(found) {
+                    Some(holds) if holds == decisive => return Some(decisive),
+                    Some(_) => {}
+                    None => result = None,
+                }
+            }
+            result
+        };
+        match self {
+            CompiledCondition::And(parts) => combine(parts, false),
+            CompiledCondition::Or(parts) => combine(parts, true),
+            CompiledCondition::Not(inner) => inner.decide(found).map(|holds| !holds),
+            _ if self.evaluate(found) => Some(true),
+            CompiledCondition::Test(slot, test) if has_wrong_type(test, &found[*slot]) => None,
+            CompiledCondition::Typed(slot, test) if test.is_misfit(&found[*slot]) => None,
+            _ => Some(false),
+        }
+    }
+}
+
+/// Whether a value cannot be ordered against the test's bound, or differs from its operand only in being quoted.
+fn has_wrong_type(test: &Test, found: &Found<'_>) -> bool {
+    let is_unordered =
+        |bound: &Value| !matches!(found, Found::Null) && found.type_rank() != Found::from(bound).type_rank();
+    let is_quoted = |operand: &Value| match (found, operand) {
+        (Found::Text(text), Value::Number(number)) => Number::parse(text).as_ref() == Some(number),
+        (Found::Number(number), Value::Text(text)) => Number::parse(text).as_ref() == Some(number),
+        (Found::Text(text), Value::Bool(bool)) => text.parse::<bool>() == Ok(*bool),
+        _ => false,
+    };
+    match test {
+        Test::Lt(bound) | Test::Lte(bound) | Test::Gt(bound) | Test::Gte(bound) => is_unordered(bound),
+        Test::Eq(operand) => is_quoted(operand),
+        Test::OneOf(operands) => operands.iter().any(is_quoted),
+        _ => matches!(test.extended(), Some(ExtendedTest::Between(low, _)) if is_unordered(low)),
     }
 }
 

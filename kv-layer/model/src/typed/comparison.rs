@@ -33,6 +33,11 @@ impl TypedTest {
         self.passes_at(self.depth, picked)
     }
 
+    /// Whether the tested value is a scalar that does not fit its type.
+    pub(crate) fn is_misfit(&self, picked: &Found<'_>) -> bool {
+        self.depth == 0 && self.on_stored != Test::IsNull && self.collation.key(picked).is_none()
+    }
+
     fn passes_at(&self, depth: usize, picked: &Found<'_>) -> bool {
         if depth > 0 {
             return matches!(picked, Found::List(elements) if elements.iter().any(|it| self.passes_at(depth - 1, it)));

@@ -7,7 +7,7 @@ use model::{FieldPath, Found, json};
 use serde_json::Value;
 
 use super::{
-    KeyOrValue, MappedChange, Mapper, RowTypes, filter_error, invalid, invalid_json, join_key_parts, shortened,
+    INCOMPARABLE, KeyOrValue, MappedChange, Mapper, RowTypes, invalid, invalid_json, join_key_parts, shortened,
 };
 use crate::entry::Member;
 use crate::tally::AggregateInput;
@@ -42,9 +42,11 @@ impl Mapper {
         row: &[u8],
         types: &RowTypes,
     ) -> Result<Option<Contribution>, String> {
-        let contribution = match types.filter.as_ref().map_or(Ok(true), |filter| filter.holds(row)) {
-            Ok(false) => return Ok(None),
-            Err(_) => Err(filter_error(row)),
+        let passes = types.filter.as_ref().map(|_| self.passes_filter(row, types));
+        let contribution = match passes {
+            Some(Ok(Some(false))) => return Ok(None),
+            Some(Ok(None)) => Err(invalid(INCOMPARABLE)),
+            Some(Err(error)) => Err(error),
             _ if self.uses_source_key() => Ok(Contribution::default()),
             _ if self.definition().is_aggregate() => self.aggregate(timestamp, row, types),
             _ => self.key_from_fields(row).map(|key| Contribution {

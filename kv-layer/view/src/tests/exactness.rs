@@ -30,6 +30,32 @@ fn a_number_in_text_stops_a_sum_unless_its_type_is_declared() {
 }
 
 #[test]
+fn a_condition_that_depends_on_a_value_of_the_wrong_type_stops_the_view() {
+    for (condition, columns, row, rows) in [
+        ("n > 5", "", r#"{"n":"1000"}"#, None),
+        ("not n between 1 and 5", "", r#"{"n":"3"}"#, None),
+        ("n in (7, 8)", "", r#"{"n":"7"}"#, None),
+        ("n > 5", "n integer", r#"{"n":"many"}"#, None),
+        ("n > 5", "n integer", r#"{"n":"1000"}"#, Some(1)),
+        ("n > 5", "", "{}", Some(0)),
+        ("n = 7", "", r#"{"n":"many"}"#, Some(0)),
+        ("n > 5 and kind = 'a'", "", r#"{"n":"many","kind":"b"}"#, Some(0)),
+        ("n > 5 or kind = 'b'", "", r#"{"n":"many","kind":"b"}"#, Some(1)),
+    ] {
+        for shape in [
+            r#""upsert":false"#,
+            r#""group_by":["g"]"#,
+            r#""upsert":true,"group_by":["g"]"#,
+        ] {
+            let mut filtered = view(&format!(r#"{shape},"where":"{condition}","columns":"{columns}""#));
+            let found = filtered.feed(&[&format!("k={row}")]).len();
+            let is_running = filtered.checkpoint().stop.is_none();
+            assert_eq!(is_running.then_some(found), rows, "{shape} {condition} {row}");
+        }
+    }
+}
+
+#[test]
 fn an_undecodable_record_keeps_the_row_and_a_resume_accepts_nothing_else() {
     for options in [r#""upsert":false"#, r#""upsert":true,"key":["id"]"#] {
         let mut rows = view(options);
