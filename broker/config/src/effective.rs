@@ -17,6 +17,9 @@ pub(super) fn default_value(broker: &BrokerConfig, name: &str) -> Option<String>
     if let Some(budget) = Budget::ALL.iter().find(|budget| budget.setting() == Some(name)) {
         return Some(budget.of(settings.total_memory()).to_string());
     }
+    if let Some(count) = settings.scaled_default(name) {
+        return Some(count.to_string());
+    }
     Some(match name {
         "remote.log.manager.copier.thread.pool.size" => crate::remote::default_max_uploads(settings).to_string(),
         "sasl.enabled.mechanisms" => "SCRAM-SHA-256,SCRAM-SHA-512".to_owned(),

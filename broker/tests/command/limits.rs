@@ -68,6 +68,8 @@ fn default_limits_follow_the_memory() {
         ] {
             let series = format!("\nweir_limit_max{{limit=\"{name}\"}} {max}\n");
             assert!(weir.metrics().contains(&series), "{series}");
+            let described = weir.ok(&["config", "get", name, "--broker", "1"], "");
+            assert!(described.contains(&max.to_string()), "{described}");
         }
     }
 }
