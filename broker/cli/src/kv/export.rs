@@ -152,7 +152,7 @@ impl TableCopy {
             let reached = log.read_to_end(starts.clone(), &mut spool).await?;
             // Compaction removes a tombstone only after the records that it deletes. So if all records that were read
             // are still there, none of them has lost its tombstone.
-            if log.tombstone_warning(&reached, started_ms).is_some() {
+            if log.may_have_lost_tombstones(&reached, started_ms) {
                 let ranges = starts.into_iter().zip(reached.offsets.clone());
                 if log.for_each_record(ranges, reached.records, |_, _| Ok(0)).await?.0 != reached.records {
                     continue;

@@ -150,16 +150,7 @@ fn an_undecodable_row_fails_the_export() {
 fn headers_and_binary_keys_are_copied() {
     let weir = Weir::start();
     create(&weir, "t", &["kv.key=integer"]);
-    let headers = [
-        "-H",
-        "trace=1",
-        "-H",
-        "trace",
-        "-H",
-        "expires=never",
-        "-H",
-        "commit=abc",
-    ];
+    let headers = ["-H", "trace=1", "-H", "trace", "-H", "expires=0", "-H", "commit=abc"];
     weir.ok(
         &[&["produce", "t", "-K", "="][..], &headers].concat(),
         "\0\0\0\x07={\"n\":1}\n",

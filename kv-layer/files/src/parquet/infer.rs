@@ -1,5 +1,7 @@
 //! Infers the narrowest types that fit all rows. A field without a common type gets a JSON column.
 
+use model::columns::parse_decimal;
+
 use super::declared::DeclaredLeaf;
 use crate::columns;
 use crate::json::{self, FieldName, FieldNameTable, Number, Scanner};
@@ -39,6 +41,8 @@ pub(super) struct NumberProfile {
     pub(super) exceeds_int: bool,
     exceeds_decimal: bool,
     exceeds_float: bool,
+    /// See [`has_extra_digits`].
+    pub(super) has_extra_digits: bool,
 }
 
 /// The fields seen in the objects at one path.
@@ -207,6 +211,7 @@ impl NumberProfile {
     fn observe(&mut self, number: &Number<'_>) -> bool {
         self.has_integers |= number.is_whole();
         self.has_fractions |= !number.is_whole();
+        self.has_extra_digits = self.has_extra_digits || has_extra_digits(number);
         if !number.fits_float() {
             self.exceeds_float = true;
             self.exceeds_int |= number.int().is_none();
@@ -214,4 +219,14 @@ impl NumberProfile {
         }
         !(self.exceeds_decimal || self.has_fractions && self.exceeds_float)
     }
+}
+
+/// Whether a fraction has digits that the shortest form of its float lacks, as `0.10000000000000001` has.
+#[inline]
+pub(super) fn has_extra_digits(number: &Number<'_>) -> bool {
+    let differs = |float: f64| {
+        let (shortest, text) = (format!("{float:?}"), String::from_utf8_lossy(number.text));
+        shortest != text && parse_decimal(&shortest) != parse_decimal(&text)
+    };
+    number.text.len() > model::json::PRESERVED_DIGITS + 1 && !number.is_whole() && number.float().is_some_and(differs)
 }

@@ -10,7 +10,7 @@ use parquet::schema::types::TypePtr;
 
 use super::JsonFormatHints;
 use super::declared::DeclaredLeaf;
-use super::infer::{Fields, InferredType, Kind};
+use super::infer::{Fields, InferredType, Kind, has_extra_digits};
 use crate::json::{self, FieldName, FieldNameTable, ObjectBuilder, Scanner};
 use crate::parquet_types::{self, Encoded};
 use crate::parquet_writer::{ColumnBuffer, ColumnType, list_node, struct_node};
@@ -52,6 +52,8 @@ pub(super) struct RowGroup {
     pub(super) hints: JsonFormatHints,
     /// Whether a value would not round-trip: in any row during planning, and in the current field during shredding.
     pub(super) needs_rest: bool,
+    /// Whether any float column has values with digits that only `_rest` can keep.
+    has_extra_digits: bool,
     /// Number of null entries in all columns.
     pub(super) nulls: usize,
     pub(super) rest: ObjectBuilder,
@@ -170,6 +172,9 @@ impl Node {
                     _ => ColumnType::Json,
                 };
                 group.columns.push(ColumnBuffer::new(nesting.repetition > 0));
+                if matches!(kind, Kind::Number(numbers) if numbers.has_extra_digits) {
+                    (group.has_extra_digits, group.needs_rest) = (true, true);
+                }
                 if matches!(kind, Kind::Number(numbers) if numbers.has_fractions && numbers.has_integers) {
                     group.hints.whole.insert(nesting.path);
                 }
@@ -198,7 +203,11 @@ impl Node {
                 match leaf {
                     ColumnType::String => column.push_bytes(scanner.text()?.read(&mut group.scratch)?),
                     ColumnType::Int64 => column.ints.push(scanner.number()?.int()?),
-                    ColumnType::Double => column.floats.push(scanner.number()?.float()?),
+                    ColumnType::Double => {
+                        let number = scanner.number()?;
+                        column.floats.push(number.float()?);
+                        group.needs_rest |= group.has_extra_digits && has_extra_digits(&number);
+                    }
                     ColumnType::Bool => column.ints.push(scanner.bool()?.into()),
                     ColumnType::Decimal => column.push_bytes(&scanner.number()?.decimal()?.to_be_bytes()),
                     // Must be JSON, the only other type that `plan` assigns.

@@ -125,7 +125,7 @@ impl Follower<'_> {
         };
         let mut spool = Spool::of_changes(&std::env::temp_dir(), now_ms())?;
         let reached = log.read_to_end(before.offsets.clone(), &mut spool).await?;
-        if log.tombstone_warning(&reached, before.as_of_ms).is_some() {
+        if log.may_have_lost_tombstones(&reached, before.as_of_ms) {
             return Ok(RoundResult::CannotResume(format!(
                 "the export was paused for longer than {} keeps tombstones (delete.retention.ms), and the log has been compacted since",
                 self.name

@@ -1,7 +1,7 @@
 //! Collects the [`Details`] of a table's record.
 
 use files::{Details, Header, Layout, is_exempt_from_ttl};
-use model::expiry_of_header;
+use model::MIN_EXPIRY_MS;
 use storage::record_batch::{Record, RecordHeader};
 
 use super::log::EXPIRES_HEADER;
@@ -28,7 +28,11 @@ pub(super) fn of(record: &Record, layout: &Layout, has_expiry: bool) -> Details 
 fn is_internal(header: &RecordHeader) -> bool {
     let value = header.value.as_deref().unwrap_or_default();
     match str::from_utf8(&header.key) {
-        Ok(EXPIRES_HEADER) => expiry_of_header(value).is_some(),
+        // A table also rejects a new record whose `expires` is not a number.
+        Ok(EXPIRES_HEADER) => {
+            let number = String::from_utf8_lossy(value).trim().parse::<i64>();
+            !number.is_ok_and(|number| number < MIN_EXPIRY_MS)
+        }
         Ok("commit") => value.len() == TRANSACTION_ID_DIGITS && value.iter().all(u8::is_ascii_hexdigit),
         Ok("once" | "once-keep" | weir_view::STATE_HEADER) => true,
         _ => false,

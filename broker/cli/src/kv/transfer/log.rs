@@ -303,16 +303,9 @@ impl Log {
         })
     }
 
-    /// Returns a warning if tombstones written after `since_ms` may have been compacted away.
-    pub(in crate::kv) fn tombstone_warning(&self, reached: &ReadProgress, since_ms: i64) -> Option<String> {
-        let age_ms = now_ms().saturating_sub(since_ms);
-        (reached.has_gaps && age_ms >= self.delete_retention_ms).then(|| {
-            format!(
-                "the log of {} no longer has all records of the last {age_ms} ms, and keeps tombstones for only {} ms \
-                 (delete.retention.ms): ROWS DELETED IN THAT TIME MAY REAPPEAR",
-                self.topic.name, self.delete_retention_ms
-            )
-        })
+    /// Whether tombstones written after `since_ms` may have been compacted away.
+    pub(in crate::kv) fn may_have_lost_tombstones(&self, reached: &ReadProgress, since_ms: i64) -> bool {
+        reached.has_gaps && now_ms().saturating_sub(since_ms) >= self.delete_retention_ms
     }
 }
 
