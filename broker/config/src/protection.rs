@@ -11,6 +11,7 @@ use node::metadata::image::Image;
 use security::Protocol;
 
 use super::authorization::{AUTHORIZER, AUTHORIZER_CLASSES};
+use super::listeners::{Listener, protocol_map};
 use super::topic::synonyms_of;
 use super::{BrokerConfig, Origin, Settings, Value, properties, secured};
 
@@ -30,15 +31,19 @@ enum Weakening {
     ChangeUnless(&'static [&'static str]),
     /// A client listener without TLS and authentication.
     Plaintext,
+    /// A client listener whose name no longer stands for TLS or SASL.
+    Remapped,
 }
 
 /// The protective settings, and the effect of weakening each. Those for TLS and SASL can also have a listener prefix.
 #[rustfmt::skip]
-const PROTECTIONS: [(&str, Weakening, &str); 25] = {
-    use Weakening::{ChangeUnless, Lower, NewElement, Plaintext, ShorterRetention};
+const PROTECTIONS: [(&str, Weakening, &str); 27] = {
+    use Weakening::{ChangeUnless, Lower, NewElement, Plaintext, Remapped, ShorterRetention};
     [
         (AUTHORIZER, ChangeUnless(&[]), "ACLs would not be enforced"),
         (LISTENERS, Plaintext, "clients would connect without TLS or authentication"),
+        ("listener.security.protocol.map", Remapped, "a listener would lose TLS or authentication"),
+        ("security.inter.broker.protocol", ChangeUnless(&[]), "nodes could connect without TLS"),
         ("ssl.client.auth", ChangeUnless(&["none"]), "clients would need no certificate"),
         ("ssl.enabled.protocols", NewElement, "more TLS versions would be accepted"),
         ("ssl.cipher.suites", ChangeUnless(&[]), "more cipher suites would be accepted"),
@@ -180,6 +185,7 @@ pub fn check(config: &BrokerConfig, stored: &StoredSettings) -> Result<(), Missi
                 .clients
                 .iter()
                 .any(|it| it.protocol == Protocol::Plaintext),
+            Weakening::Remapped => config.listeners.clients.iter().any(|it| is_remapped(it, &before)),
         };
         if is_weaker {
             missing.push(MissingSetting {
@@ -200,6 +206,12 @@ pub fn check(config: &BrokerConfig, stored: &StoredSettings) -> Result<(), Missi
 fn protection_of(name: &str) -> Option<(Weakening, &'static str)> {
     let found = PROTECTIONS.iter().find(|it| it.0 == without_listener_prefix(name));
     found.map(|&(_, weakening, effect)| (weakening, effect))
+}
+
+fn is_remapped(listener: &Listener, before: &Settings) -> bool {
+    let (map, now) = (protocol_map(before).unwrap_or_default(), listener.protocol);
+    let was = map.get(&listener.name).and_then(|name| Protocol::named(name));
+    was.is_some_and(|was| (was.has_tls() && !now.has_tls()) || (was.has_sasl() && !now.has_sasl()))
 }
 
 /// A package's defaults are not the operator's choice, and `--listen` chooses only an address.

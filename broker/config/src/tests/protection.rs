@@ -28,6 +28,11 @@ fn missing_setting_is_refused_and_the_suggested_value_is_accepted() {
             ("listener.name.ssl.ssl.client.auth", "required"),
             "listener.name.ssl.ssl.client.auth=none",
         ),
+        (
+            Some(TLS),
+            ("listener.security.protocol.map", "SSL:SASL_SSL"),
+            "listener.security.protocol.map=SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT",
+        ),
         (Some(AUTHORIZER), ("weir.audit.to", "file:audit.log"), "weir.audit.to="),
         (None, ("weir.console", "off"), "weir.console=auto"),
         (None, ("log.retention.ms", "-1"), "log.retention.ms=604800000"),
