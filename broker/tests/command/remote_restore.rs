@@ -187,6 +187,7 @@ fn a_lost_broker_is_restored_and_its_old_directory_is_locked_out() {
 
     let (objects, log) = (files_in(store, ""), tempfile::NamedTempFile::new().unwrap());
     let old = Weir::start_with(old, |command| {
+        command.args(["--set", "log.retention.hours=-1"]);
         command.args(tiering_options(store)).stderr(log.reopen().unwrap());
     });
     produce_lines(&old, "events", 1_000..1_100);
