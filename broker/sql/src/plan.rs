@@ -99,7 +99,8 @@ async fn prepare_in_dialect(
             Ok(BindOutcome::Done(bound)) => {
                 let is_narrow = |_: &TableName, _, it: &Column| matches!(it.sql_type(), Type::Int2 | Type::Int4);
                 let is_widened = open.widens_integers && open.ignore_types(is_narrow);
-                let is_sampled = (is_widened || trace.needs_all_fields || trace.has_uncertain_name)
+                let hides_key = trace.names_key && open.has_key_field().await?;
+                let is_sampled = (is_widened || hides_key || trace.needs_all_fields || trace.has_uncertain_name)
                     && open.sample(Sampling::Cached, trace.has_uncertain_name).await?;
                 if !is_widened && !is_sampled {
                     return Ok((bound, runtime));
@@ -194,6 +195,26 @@ impl OpenTables<'_> {
             }
         }
         Ok(is_changed)
+    }
+
+    /// Whether a topic that was not sampled has a field `key`. Lookups by key are frequent, so this ignores the writes since the last
+    /// sample.
+    async fn has_key_field(&self) -> Result<bool> {
+        for table in self.tables.values() {
+            if let Table::Topic(table) = table
+                && table.fields.sampling == Sampling::None
+                && !table.fields.is_strict()
+            {
+                let mut schema = TopicSchema::cached(&*table.source, &table.schemas, &table.topic);
+                if schema.sampling == Sampling::None {
+                    schema = TopicSchema::load(&*table.source, &table.schemas, &table.topic, Sampling::Cached).await?;
+                }
+                if schema.has_sampled_field("key") {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 
     /// Ignores the declarations of the chosen columns, unless they are strict. Returns whether that changes anything.

@@ -75,6 +75,8 @@ pub(crate) struct Trace {
     pub(crate) needs_all_fields: bool,
     /// Whether an undeclared field could be a better match for a name, even in a strict table.
     pub(crate) has_uncertain_name: bool,
+    /// Whether the query names the built-in column `key`.
+    pub(crate) names_key: bool,
     /// The table and the index of each column in the innermost expression that failed.
     pub(crate) suspects: HashSet<(TableName, usize)>,
 }

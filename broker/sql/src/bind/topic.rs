@@ -95,9 +95,13 @@ impl<'a> Binder<'a> {
         let column = &origin.table.columns[origin.index];
         self.references.push(origin);
         self.note_use(&named.value);
-        // Only a sample shows whether a field has the name of a built-in column. Lookups by `key` do not pay for one.
-        self.trace.needs_all_fields |=
-            !named.name.starts_with('_') && !matches!(column.part, RecordPart::Field(..) | RecordPart::Key);
+        // Only a sample shows whether a field has the name of a built-in column.
+        match column.part {
+            RecordPart::Field(..) => {}
+            _ if named.name.starts_with('_') => {}
+            RecordPart::Key => self.trace.names_key = true,
+            _ => self.trace.needs_all_fields = true,
+        }
         if named.value.kind == Kind::Column(origin.first_id + origin.index)
             && column.alias.as_ref() == Some(&named.name)
         {

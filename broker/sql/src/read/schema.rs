@@ -120,6 +120,10 @@ impl TopicSchema {
         }
     }
 
+    pub(crate) fn has_sampled_field(&self, name: &str) -> bool {
+        (self.sample.as_ref()).is_some_and(|it| it.schema.get(&[name.to_owned()]).is_some())
+    }
+
     pub(crate) fn is_strict(&self) -> bool {
         self.declared.as_ref().is_some_and(|it| it.is_strict)
     }

@@ -55,7 +55,7 @@ async fn declared_columns_give_postgresqls_results_without_a_sample() {
             "select id, address, count(*) from t group by id order by id limit 1",
             json!([[7, r#"{"zip": "0150"}"#, 1]]),
         ),
-        ("select value from t group by key order by 1", json!([[5], [99]])),
+        ("select value from t group by id order by 1", json!([[5], [99]])),
     ];
     check(&source, &cases).await;
     assert_eq!(source.requests[0].load(Relaxed), 0);

@@ -181,6 +181,12 @@ async fn a_name_of_both_a_field_and_a_built_in_column_is_an_error() {
         "select sum(value) from log",
     ];
     assert_fails(&source, &queries, "is both a field and a built-in column").await;
+    let declared = Arc::new(
+        Memory::default()
+            .table("t", "", [r#"{"key":"own"}"#])
+            .declare("n integer"),
+    );
+    assert_fails(&declared, &["select n from t where key = 'own'"], "is both a field").await;
     assert_fails(&source, &["select key from (select * from log) x"], "does not exist").await;
     let query = "select key_, _key, timestamp_, value ->> 'key', offset from log";
     assert_eq!(
