@@ -40,7 +40,8 @@ fn tokenizer_splits_words_and_folds_case_and_accents() {
     ] {
         assert_eq!(words(text), expected);
     }
-    assert_eq!(words(&"a".repeat(1_000)).len(), 64);
+    let long = |end| words(&format!("{}{end}", "a".repeat(1_000)));
+    assert!(long('b').len() <= 64 && long('b') == long('B') && long('b') != long('c'));
 }
 
 #[test]

@@ -1,13 +1,14 @@
 //! Splits text into words, in the same way for rows and queries, with or without an index.
 
+use twox_hash::XxHash3_128;
 use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_combining_mark;
 
 use crate::Found;
 
 /// The tokenizer version, stored in saved indexes. Increment it whenever tokenization changes.
-pub const WORDS_VERSION: u32 = 1;
-/// Longer words are truncated at the next character boundary.
+pub const WORDS_VERSION: u32 = 2;
+/// A longer word is replaced by its hash.
 const MAX_WORD_BYTES: usize = 64;
 
 /// Calls `emit` with each word of a string or an array of strings, in lower case and without accents. Other values have
@@ -67,13 +68,11 @@ impl Word {
         if self.last_unspaced.is_some() {
             self.end(emit);
         }
-        if self.text.len() < MAX_WORD_BYTES {
-            self.text.push(letter);
-        }
+        self.text.push(letter);
     }
 
     fn add_combining_mark(&mut self, mark: char) {
-        if (1..MAX_WORD_BYTES).contains(&(self.text.len() - self.last_unspaced.unwrap_or(0))) {
+        if !self.text.is_empty() {
             self.text.push(mark);
         }
     }
@@ -93,6 +92,11 @@ impl Word {
     }
 
     fn emit_tokens(&self, emit: &mut impl FnMut(&str)) {
+        // No word has a `#`.
+        let mut emit = |word: &str| match word.len() > MAX_WORD_BYTES {
+            true => emit(&format!("#{:032x}", XxHash3_128::oneshot(word.as_bytes()))),
+            false => emit(word),
+        };
         if !self.text.is_empty() {
             emit(&self.text);
         }
