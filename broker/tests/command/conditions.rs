@@ -173,6 +173,7 @@ fn close_values_stay_distinct_and_in_order() {
 fn a_row_with_half_a_surrogate_pair_in_a_name_can_be_queried() {
     let weir = start(&[]);
     assert!(http(&weir, "PUT /kv/odd/7", &[], r#"{"\ud800":1,"a":{"\udc00":2,"b":3}}"#).status < 300);
+    weir.ok(&["kv", "columns", "odd", "--set", "c integer"], "");
     assert_eq!(http(&weir, "PATCH /kv/odd/7", &[], r#"{"c":4}"#).status, 200);
     let page = query(&weir, "odd", "id = '7'", "&key=id&select=id,a.b,c");
     assert_eq!(page["rows"][0]["value"], json!({ "id": "7", "a": { "b": 3 }, "c": 4 }));

@@ -97,13 +97,8 @@ impl<'r> RawFields<'r> {
         fields.ok_or_else(|| json::not_an_object("the value", row))
     }
 
-    /// Omits the names that have an unpaired surrogate, because no path can refer to them.
     fn split(object: &'r str) -> Option<Self> {
-        let mut fields = BTreeMap::new();
-        json::each_member(object, |name, value| {
-            fields.extend(name.to_str().map(|name| (name, value)))
-        })?;
-        Some(RawFields(fields))
+        json::named_fields(object).map(|fields| RawFields(fields.into_iter().collect()))
     }
 
     /// The field's value, or `None` if it is missing or `null`.

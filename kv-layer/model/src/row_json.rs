@@ -12,7 +12,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use crate::{Change, Error, KvRow, Result, Revision, Values, WatchPlace, time};
+use crate::{Change, Error, KvRow, Result, Revision, Values, WatchPlace, json, time};
 
 /// A row in a response, or a deletion in a watch event.
 #[derive(Debug, Deserialize)]
@@ -51,8 +51,7 @@ impl<'a> JsonRow<'a> {
         }
         out.extend_from_slice(b",\"value\":");
         match values {
-            // The value can be embedded as is, because a JSON table only has rows that are valid objects.
-            Values::Json => out.extend_from_slice(&row.value),
+            Values::Json => json::push_row(&row.value, out),
             Values::Bytes => _ = write!(out, "\"{}\"", base64(&row.value)),
         }
         out.push(b'}');
@@ -162,6 +161,22 @@ fn malformed_response(error: impl Display) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn control_characters_in_names_are_escaped() {
+        let row = KvRow {
+            key: "k".into(),
+            value: "{\"\\\"\\\\\":1,\n\"a\tb\":2}".into(),
+            revision: "1:41".parse().unwrap(),
+            expires: None,
+        };
+        let mut text = Vec::new();
+        JsonRow::write(&mut text, &row, None, Values::Json);
+        assert_eq!(
+            JsonRow::parse(&text).unwrap().value_text(),
+            "{\"\\\"\\\\\":1,\n\"a\\tb\":2}"
+        );
+    }
 
     #[test]
     fn rows_round_trip() {

@@ -52,7 +52,7 @@ impl Audit {
             };
             self.problems.entry(problem).or_insert_with(|| (0, example())).0 += 1;
         };
-        let Some(fields) = json::members(row).map(HashMap::<_, _>::from_iter) else {
+        let Some(fields) = json::named_fields(row).map(HashMap::<_, _>::from_iter) else {
             return report("the value is not a JSON object".to_owned(), None);
         };
         for column in &self.added.columns {

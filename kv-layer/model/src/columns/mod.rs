@@ -122,7 +122,7 @@ impl Columns {
 
     /// Checks a row's types and `not null` columns. The error names the column, but does not quote the value.
     pub fn check_row(&self, row: &[u8]) -> Result<()> {
-        let Some(fields) = str::from_utf8(row).ok().and_then(json::members) else {
+        let Some(fields) = str::from_utf8(row).ok().and_then(json::named_fields) else {
             bail!("the row is not a JSON object");
         };
         let fields: std::collections::HashMap<_, _, foldhash::fast::RandomState> = fields.into_iter().collect();

@@ -27,7 +27,7 @@ struct Field {
 impl Suggestion {
     /// Adds a row, with its displayed key if it belongs to a table. Ignores anything but a JSON object.
     pub fn add(&mut self, key: Option<&str>, row: &str) {
-        let Some(members) = json::members(row) else { return };
+        let Some(members) = json::named_fields(row) else { return };
         self.rows += 1;
         for (name, value) in members {
             let known = self.fields.iter().position(|field| field.name == name);

@@ -57,6 +57,37 @@ pub fn members(object: &str) -> Option<Vec<(Cow<'_, str>, &str)>> {
     members.into_iter().collect()
 }
 
+/// The fields of a row that a path or a column can name, in order: those without an unpaired surrogate in their name.
+pub(crate) fn named_fields(row: &str) -> Option<Vec<(Cow<'_, str>, &str)>> {
+    let mut fields = Vec::new();
+    each_member(row, |name, value| {
+        fields.extend(name.to_str().map(|name| (name, value)))
+    })?;
+    Some(fields)
+}
+
+/// Appends a valid row as JSON that any parser reads. A table accepts raw control characters in top-level names, which JSON forbids.
+#[inline]
+pub(crate) fn push_row(row: &[u8], out: &mut Vec<u8>) {
+    // Without a branch, the test is vectorized.
+    match row.iter().fold(false, |found, byte| found | (*byte < b' ')) {
+        false => out.extend_from_slice(row),
+        true => push_escaping_controls(row, out),
+    }
+}
+
+fn push_escaping_controls(row: &[u8], out: &mut Vec<u8>) {
+    let (mut in_string, mut is_escaped) = (false, false);
+    for &byte in row {
+        match byte {
+            ..b' ' if in_string => text::escape(byte, out),
+            _ => out.push(byte),
+        }
+        in_string ^= byte == b'"' && !is_escaped;
+        is_escaped = byte == b'\\' && !is_escaped;
+    }
+}
+
 /// The elements of an array, or `None` if `array` is not one.
 pub fn elements(array: &str) -> Option<Vec<&str>> {
     let (mut scanner, mut elements) = (Scanner::new(array.as_bytes()), Vec::new());

@@ -104,7 +104,7 @@ pub fn push_text(text: &str, out: &mut Vec<u8>) {
     out.push(b'"');
 }
 
-fn escape(byte: u8, out: &mut Vec<u8>) {
+pub(super) fn escape(byte: u8, out: &mut Vec<u8>) {
     match byte {
         b'"' | b'\\' => out.extend([b'\\', byte]),
         b'\n' => out.extend(b"\\n"),
