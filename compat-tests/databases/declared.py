@@ -29,6 +29,7 @@ def evolving_columns(database: Database) -> str:
         until("the row arrives", lambda: poller.said() and follower.said() and database.one("select count(*) from goods_copy") == "2")
         same(*(database.ask(f"select id, name, price, stock + 1 from {it} order by id") for it in ("goods_copy", "goods")))
         poller.stop()
+        call("kv", "columns", name, "--no-strict")
         produce(name, {"3": {"id": 3, "name": "far too long a name", "price": "free", "version": 2**40}})
         until("the misfits arrive", lambda: follower.said() and database.one("select count(*) from goods_copy") == "3")
     call("kv", "import", f"{name}-back", address, "--table=goods_copy")

@@ -127,7 +127,7 @@ def _odd_rows(broker: Broker, partitions: int = 2) -> str:
 def _declared(broker: Broker, partitions: int = 2) -> str:
     """Declared columns in lookups and catalogs, with a row under another key than its own, and one that does not fit."""
     columns = "shop varchar(9), id integer, total numeric(12,2) not null, at timestamptz, primary key (shop, id)"
-    settings = ("cleanup.policy=compact", "kv.enable=true", "kv.indexes=total at", f"kv.columns={columns}")
+    settings = ("cleanup.policy=compact", "kv.enable=true", "kv.indexes=total at", f"kv.columns=lenient ({columns})")
     _weir(broker, "topic", "create", "orders", f"--partitions={partitions}", *(f"--config={it}" for it in settings))
     rows = {f"7/{n}": {"shop": "7", "id": n, "total": n / 10, "at": f"2026-03-01T12:00:00+0{n}:00"} for n in range(9)}
     rows["stray"] = rows.pop("7/8")

@@ -174,7 +174,7 @@ fn check_queries(broker: &Weir, single: &Weir) {
 
 /// `fee` is a decimal in a string.
 fn check_declared_columns(broker: &Weir) {
-    let declare = r#"{"settings":{"kv.columns":"fee numeric, email text primary key"}}"#;
+    let declare = r#"{"settings":{"kv.columns":"lenient (fee numeric, email text primary key)"}}"#;
     assert_eq!(retry_http(broker, "POST /kv/p", declare).status, 200);
     eventually(|| match query(broker, "where=fee > 8 and fee < 11&sum=fee&max=fee") {
         found if found["groups"] == json!([[3, 27.3, "10.1"]]) => Ok(()),

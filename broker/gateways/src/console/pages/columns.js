@@ -34,7 +34,7 @@ export function view(name, signal) {
         cell: (it) => [keyLabel(primary_key.indexOf(it.name)), it.not_null && 'not null'].filter(Boolean).join(', '),
       },
     ]
-    const note = `${ORIGINS[origin]}${strict ? ', as strict: a table rejects rows that do not fit' : ''}`
+    const note = `${ORIGINS[origin]}${strict ? ', as strict: `select *` returns only these columns' : ''}`
     return [h('p', { class: 'note' }, h('span', {}, said(note))), table(layout, columns)]
   }
   return live(h('div'), draw, signal)
