@@ -64,10 +64,10 @@ async fn sweep_loop(inner: Weak<GatewayState>) {
         for (name, last) in tables {
             match sweep(&inner, &name, last, &mut scan_time).await {
                 Ok(swept) => _ = inner.sweeper.0.lock().insert(name, swept),
-                Err(halt) => tracing::debug!(
+                // The error may name a key.
+                Err(_) => tracing::debug!(
                     target: LOG_TARGET,
                     table = name,
-                    ?halt,
                     "cannot remove the records of deleted Redis collections; will retry"
                 ),
             }

@@ -14,7 +14,7 @@ use crate::rpc::{FoundRow, Request, Response, into_retriable, unexpected_respons
 use crate::store::Blob;
 use crate::table::{Cluster, MAX_CLOCK_SKEW_MS, Table};
 
-/// How many batches of expired rows are deleted while a reader waits. The rest stay visible until they are deleted.
+/// How many batches of expired rows are deleted while a reader waits. The rest are hidden until they are deleted.
 const MAX_EXPIRY_ROUNDS: usize = 10;
 
 impl Table {
@@ -52,7 +52,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Has the leader delete expired rows. Returns whether a Kafka transaction prevents that, so that they are hidden instead.
+    /// Has the leader delete expired rows. Returns whether some are hidden instead, because they are held or too many.
     async fn request_expiry(self: &Arc<Self>, table: &Table, key: Option<&[u8]>) -> Result<bool> {
         let id = table.partition.id;
         // A row that the leader neither deletes nor hides stays visible.
@@ -107,6 +107,7 @@ impl Cluster {
     pub(super) async fn expire_rows(&self, id: GroupId, key: Option<&[u8]>) -> Result<Response> {
         let table = self.table_by_id(id).await?;
         table.await_leadership().await?;
+        let mut has_backlog = false;
         for _ in 0..MAX_EXPIRY_ROUNDS {
             if !table.is_due_for_expiry(key)? {
                 return Ok(Response::Is(true));
@@ -116,14 +117,20 @@ impl Cluster {
                     table.expire_row(key);
                     table.transactions.holds(table.keydir.hash(key))
                 }
-                None => table.end_rows().is_empty() && table.transactions.has_any(),
+                None => {
+                    has_backlog = !table.end_rows().is_empty();
+                    !has_backlog && table.transactions.has_any()
+                }
             };
             table.settle_all().await?;
             if is_held {
                 return Ok(Response::At(Some(table.held_expiry_cutoff_ms())));
             }
         }
-        Ok(Response::Is(false))
+        Ok(match has_backlog {
+            true => Response::At(Some(table.held_expiry_cutoff_ms())),
+            false => Response::Is(false),
+        })
     }
 
     /// Reads a row from the partition's leader. Needs no local replica.
