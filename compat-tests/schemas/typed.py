@@ -186,10 +186,11 @@ def late_schema(directory: Path) -> str:
         status, told = table.search(where="a = 1")
         assert status == 503 and "schema 1 is not registered" in told["message"], told
         assert registry(broker).register("late-value", record("a")) == 1
-        assert table.keys(where="a = 1") == ["early"] and table.site.ask("GET", "/kv/late/broken")[1]["error"] == "decode"
+        assert table.search(where="a = 1")[1]["key"] == "broken" and table.site.ask("GET", "/kv/late/broken")[1]["error"] == "decode"
+        assert table.keys(where="a = 1", skip_invalid="") == ["early"]
         broker.kill()
         broker.start()
-        assert Table(broker, "late").keys(where="a >= 1", order="a desc") == ["other", "early"]
+        assert Table(broker, "late").keys(where="a >= 1", order="a desc", skip_invalid="") == ["other", "early"]
         Table(broker, "late").produce({"never": framed(99, b"\2")})
         # Connections take turns at the threads, one of which also serves the registry: none of them may wait for it.
         for _ in range(8):
