@@ -18,6 +18,8 @@ SAYS_WHY = "Weir explains the error"
 
 # The section of APIs that are left out.
 UNSERVED = "APIs that a single broker does not advertise"
+# The section for bugs that Kafka has fixed since the recorded release.
+FIXED = "Bugs that Kafka fixed after 4.4.0"
 # The section whose entries only the suite `tiered` meets.
 TIERED = "Tiered storage"
 
@@ -134,6 +136,28 @@ ACCEPTED: list[Accepted] = [
       for name, kafka, weir, fields in (("group.enable", "false", "true", ("Value",)),
                                         ("topic.name.prefix", "dlq.", "", ("Value", "Synonyms[].Value")))
       for field in fields],
+    *[Accepted("Configs", "*", "DescribeConfigs", f"Results[].Configs[={name}].*Value", "Weir has its own default", kafka, weir)
+      for name, kafka, weir in (("sasl.enabled.mechanisms", "GSSAPI", "SCRAM-SHA-256,SCRAM-SHA-512"),
+                                ("socket.listen.backlog.size", "50", "1024"), ("socket.receive.buffer.bytes", "102400", "-1"))],
+    *[Accepted("Configs", "*", "DescribeConfigs", f"Results[].Configs[={name}].*Value", "Weir's default is lower on a small machine", kafka,
+               sometimes=True)
+      for name, kafka in (("log.cleaner.dedupe.buffer.size", "134217728"), ("remote.log.manager.copier.thread.pool.size", "10"))],
+    Accepted(FIXED, "*", "DescribeGroups", "Groups[].Members[].MemberAssignment",
+             "a rebalancing group has no assignment (KAFKA-21648)", weir=b"", name="assignment"),
+    *[Accepted(FIXED, "consumer.static", "ConsumerGroupHeartbeat", field, "a static member may join again with its own member id", kafka, weir,
+               name=name)
+      for field, name, kafka, weir in (("ErrorCode", "", 111, 0), ("ErrorMessage", "", "(text)", None), ("MemberId", "member id", None, ANY),
+                                       ("MemberEpoch", "epoch", 0, ANY), ("Assignment", "assignment", None, ANY))],
+    Accepted(FIXED, "*", "StreamsGroupDescribe", "Groups[].Members[].Assignment.ActiveTasks[].Partitions[]",
+             "a member has a task until it has revoked it (KAFKA-21182)", kafka=ABSENT, name="tasks pending revocation"),
+    Accepted(FIXED, "streams.other_topology", "StreamsGroupHeartbeat", "ErrorCode",
+             "another topology at the same epoch (KAFKA-21370)", kafka=42, weir=131),
+    *[Accepted(FIXED, "share_record.odd_limits", "ShareFetch", field, "a negative `MaxRecords` is invalid", kafka, weir, name=name)
+      for field, name, kafka, weir in (("ErrorCode", "", 0, 42), ("AcquisitionLockTimeoutMs", "lock timeout", 30000, 0))],
+    *[Accepted(FIXED, "topic_config.operation", "IncrementalAlterConfigs", f"Responses[].{field}", "an unknown operation is invalid", kafka, weir)
+      for field, kafka, weir in (("ErrorCode", -1, 42), ("ErrorMessage", None, "(text)"))],
+    Accepted(FIXED, "authorization.matrix[AlterShareGroupOffsets]", "*", "*TopicId",
+             "AlterShareGroupOffsets does not reveal the id of a denied topic", sometimes=True, name="topic id"),
     Accepted("Configs", "alter_configs.twice", "AlterConfigs", "(outcome)",
              "Kafka never responds if a resource is listed twice", kafka="silent", weir="answer"),
     Accepted("Topics", "create_partitions.*", "CreatePartitions", "Results[].ErrorMessage", SAYS_WHY, kafka=None,
