@@ -237,6 +237,7 @@ ACCEPTED: list[Accepted] = [
           "before it disconnects", "answer", "closed")
           for sequences, api in (("login.order[request_in_between]", "Metadata"), ("login.again_unfinished", "Metadata"),
                                  ("login.order[versions_in_between]", "ApiVersions"))),
+        ("login.again_scram[deleted]", "*", "*", "Weir ends the sessions of a deleted user; Kafka serves them until they reauthenticate"),
         ("delegation.run_out", "ExpireDelegationToken", "*", "on immediate expiry of an expired token, Weir reports that it has already expired"),
         ("login.order[versions_twice]", "*", "(outcome)", "Weir allows repeated ApiVersions before authentication", "closed", "answer"),
         *(("credentials.set[no_password]", "AlterUserScramCredentials", f"Results[].{field}", "Kafka fails on an empty password", kafka, weir)

@@ -194,12 +194,16 @@ def again(t: Talk, case: tuple[str, bytes]) -> None:
     _who(t, connection)
 
 
-@sequence("login.again_scram")
-def again_scram(t: Talk) -> None:
+@sequence("login.again_scram", cases={"same": False, "deleted": True})
+def again_scram(t: Talk, is_deleted: bool) -> None:
+    """A user that is deleted keeps his connection until he has to log in again."""
     user = t.name("user")
     logins.prepare(t, [user])
     connection = _begin(t, SHA_256, "LASTING")
     logins.scram(_saying(t, connection), user)
+    if is_deleted:
+        t.ask("AlterUserScramCredentials", {"Deletions": [{"Name": user, "Mechanism": 1}]})
+        t.settle()
     _goes_on(t, connection)
     connection.send("SaslHandshake", 1, {"Mechanism": SHA_256})
     mark = len(t.transcript)
