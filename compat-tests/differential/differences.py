@@ -156,8 +156,8 @@ ACCEPTED: list[Accepted] = [
       for field, name, kafka, weir in (("ErrorCode", "", 0, 42), ("AcquisitionLockTimeoutMs", "lock timeout", 30000, 0))],
     *[Accepted(FIXED, "topic_config.operation", "IncrementalAlterConfigs", f"Responses[].{field}", "an unknown operation is invalid", kafka, weir)
       for field, kafka, weir in (("ErrorCode", -1, 42), ("ErrorMessage", None, "(text)"))],
-    Accepted(FIXED, "authorization.matrix[AlterShareGroupOffsets]", "*", "*TopicId",
-             "AlterShareGroupOffsets does not reveal the id of a denied topic", sometimes=True, name="topic id"),
+    Accepted(FIXED, "authorization.*", "AlterShareGroupOffsets", "Responses[].TopicId",
+             "Weir does not reveal the id of a denied topic", sometimes=True, name="topic id"),
     Accepted("Configs", "alter_configs.twice", "AlterConfigs", "(outcome)",
              "Kafka never responds if a resource is listed twice", kafka="silent", weir="answer"),
     Accepted("Topics", "create_partitions.*", "CreatePartitions", "Results[].ErrorMessage", SAYS_WHY, kafka=None,

@@ -225,7 +225,7 @@ fn rejects_duplicate_keys_and_null_values() {
     );
     assert_eq!(
         codes(&mut cluster, vec![resource(2, "a", &[("retention.ms", 4, Some("1"))])]),
-        [-1]
+        [42]
     );
     assert_eq!(
         value(&cluster, ResourceType::Topic, "a", "retention.ms").as_deref(),
