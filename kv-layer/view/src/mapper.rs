@@ -331,6 +331,10 @@ impl Mapper {
                     with_origin(record, position, &schema, &used.ok_or_else(|| invalid_json(()))?),
                 );
             }
+            // Unwrapping has already checked this.
+            (true, false) if self.definition().unwrap.is_none() && !model::json::is_object(&row) => {
+                return Err(invalid_json(()));
+            }
             (true, false) => return keyed(put, with_origin(record, position, &schema, &row)),
             (false, true) => return self.addition(record.timestamp, &row, &*types()?),
             _ if self.definition().format == Format::Bytes => return keyed(put, row),

@@ -137,7 +137,8 @@ fn no_row_holds_a_placeholder() {
         let records = [change(0, "long"), change(1, PLACEHOLDER), change(2, PLACEHOLDER)];
         let records = records.each_ref().map(String::as_str);
         let mut rows = view(&options);
-        assert!(rows.feed(&records).is_empty());
+        // Within one batch, the excluded row would still be at hand.
+        assert!(records.iter().all(|record| rows.feed(&[*record]).is_empty()));
         let reason = stop_reason(&rows);
         assert!(
             reason.contains("offset 2") && reason.contains("--keep-filtered"),

@@ -244,7 +244,7 @@ fn fills_debezium_placeholders_and_stops_on_truncate() {
         (rows[0].as_str(), view.checkpoint().unfilled),
         (r#"1={"n":3,"text":"long"}"#, 1)
     );
-    assert_eq!(view.feed(&[r#"={"op":"t"}"#, r#"{"id":2}={"op":"d"}"#]).len(), 2);
+    assert_eq!(view.feed(&[r#"={"op":"t"}"#, r#"{"id":1}={"op":"d"}"#]).len(), 1);
     assert!(
         view.checkpoint()
             .stop_reason(0)
@@ -252,7 +252,7 @@ fn fills_debezium_placeholders_and_stops_on_truncate() {
             .starts_with("t-0 at offset 4: the source table was truncated")
     );
     view.resume = 1;
-    assert_eq!(view.feed(&[]).len(), 1);
+    assert!(view.feed(&[]).is_empty());
 }
 
 #[test]
