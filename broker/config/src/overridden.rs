@@ -3,6 +3,8 @@
 //! An overridden value is not validated, so that a flag can correct a file. An operator who relies on the file still has to
 //! learn that connections are not secured.
 
+use security::Protocol;
+
 use super::authorization::{AUTHORIZER, NO_AUTHORIZER};
 use super::error::conflict;
 use super::listeners::protocol_map;
@@ -52,7 +54,7 @@ pub(super) fn warnings(settings: &Settings) -> Vec<String> {
 /// with neither.
 fn is_replaced_by_plaintext(settings: &Settings, overridden: &str) -> bool {
     let effective = settings.text("listeners").unwrap_or_default();
-    client_protocols(settings, overridden).any(|it| it != "PLAINTEXT")
+    client_protocols(settings, overridden).any(|it| Protocol::named(&it).is_some_and(|it| it != Protocol::Plaintext))
         && client_protocols(settings, &effective).any(|it| it == "PLAINTEXT")
 }
 

@@ -131,14 +131,14 @@ fn unknown_properties_cause_one_warning_without_values() {
         ("confluent.license", "secret"),
         ("num.partitions", "4"),
         ("heap.opts", "-Xmx1g"),
-        ("retention.ms", "1000"),
+        ("segment.ms", "1000"),
     ]);
     assert_eq!(config.topics.num_partitions, 4);
     assert_eq!(
         config.warnings(),
         [
-            "server.properties: each of confluent.license (line 1), heap.opts (line 3), retention.ms (line 4; a topic setting; \
-         the broker setting is log.retention.ms) has no effect: unknown to Weir and to Kafka 4"
+            "server.properties: each of confluent.license (line 1), heap.opts (line 3), segment.ms (line 4; a topic setting; \
+         the broker setting is log.roll.ms) has no effect: unknown to Weir and to Kafka 4"
         ]
     );
 }
