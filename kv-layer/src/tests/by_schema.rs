@@ -160,7 +160,8 @@ fn run(seed: u64, _: bool) -> u64 {
                     .lookup(&format!("city = {city}").parse::<Condition>().unwrap())
                     .unwrap();
                 let search = || {
-                    let found = wait(&env.node, env.table.search(&index, &lookup))?;
+                    // An index of an earlier schema is rebuilt on another thread.
+                    let found = crate::block_on(env.table.search(&index, &lookup))?;
                     found.map(|row| Ok(row?.key[0])).collect::<Result<Vec<_>>>()
                 };
                 let found = search();

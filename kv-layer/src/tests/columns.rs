@@ -62,6 +62,14 @@ impl Time {
         }
     }
 
+    /// What it compares as without a declaration: a time in UTC.
+    fn undeclared(&self) -> Plain {
+        match (&self.stored, self.second) {
+            (Plain::Text(_), Some(second)) => Plain::Text(format!("1970-01-01T00:00:0{second}")),
+            (stored, _) => stored.clone(),
+        }
+    }
+
     fn meaning(&self, unit: Option<i64>) -> Option<Plain> {
         let (second, unit) = (self.second?, unit?);
         Some(Plain::Number(if matches!(self.stored, Plain::Number(_)) {
@@ -73,7 +81,7 @@ impl Time {
 
     fn is_at_least(&self, bound: &Time, unit: Option<i64>) -> bool {
         let typed = self.meaning(unit).zip(bound.meaning(unit));
-        let (one, other) = typed.unwrap_or((self.stored.clone(), bound.stored.clone()));
+        let (one, other) = typed.unwrap_or((self.undeclared(), bound.undeclared()));
         std::mem::discriminant(&one) == std::mem::discriminant(&other) && one >= other
     }
 }
@@ -214,7 +222,7 @@ fn run(seed: u64, _: bool) -> u64 {
             _ => {}
         }
         let mut sorted = Vec::from_iter(rows.keys());
-        sorted.sort_by_key(|key| rows[*key].1.meaning(unit).unwrap_or(rows[*key].1.stored.clone()));
+        sorted.sort_by_key(|key| rows[*key].1.meaning(unit).unwrap_or(rows[*key].1.undeclared()));
         let (bound, id) = (Time::random(random), random.random_range(0..10));
         let later = Vec::from_iter(
             sorted

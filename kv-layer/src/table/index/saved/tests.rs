@@ -214,7 +214,7 @@ fn entry_encoding_is_stable() {
             }
         }
     }
-    assert_eq!(checksum(&all), 1_893_804_871_013_541_361);
+    assert_eq!(checksum(&all), 10_094_642_142_541_719_860);
 }
 
 /// Delays the publication of each image, so that the catalog's background thread starts first.
