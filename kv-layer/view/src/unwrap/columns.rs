@@ -11,7 +11,7 @@ use super::schema::{Attributes, field_name, struct_fields};
 use super::time::{MICROSECOND_DIGITS, Temporal};
 
 /// The registry writes Avro decimals with a larger scale as base64.
-const MAX_REGISTERED_SCALE: i32 = 38;
+const MAX_REGISTERED_SCALE: i32 = 1000;
 
 /// The form in which rows have their logical types.
 #[derive(Clone, Copy, PartialEq)]
@@ -106,6 +106,7 @@ fn scalar(schema: &Attributes<'_>, encoding: Encoding) -> Option<Scalar> {
             ) {
                 ("time.ZonedTimestamp", _) => Scalar::TimestampTz(None),
                 ("time.IsoTimestamp", _) => Scalar::Timestamp(None),
+                ("time.IsoDate", _) => Scalar::Date,
                 ("time.ZonedTime", _) => Scalar::Opaque("timetz"),
                 ("time.MicroDuration" | "time.Interval", _) => Scalar::Interval,
                 ("data.Uuid", _) => Scalar::Uuid,
