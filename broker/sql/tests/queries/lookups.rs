@@ -144,7 +144,7 @@ async fn kept_lookup_follows_its_table_and_acls() {
     let many = format!("int8{}", ";7".repeat(200));
     for (next, expected) in [
         (Arc::new(memory.clone().declare(COLUMNS)), "numeric;2.50"),
-        (Arc::new(memory.clone()), "float8;2.5"),
+        (Arc::new(memory.clone()), "numeric;2.5"),
         (memory.put("k2", r#"{"n":2,"total":"none"}"#), "text;none"),
         (
             Arc::new(Memory::default().table("t", "n", [r#"{"n":2,"total":7}"#; 200])),
