@@ -178,3 +178,18 @@ fn a_row_with_half_a_surrogate_pair_in_a_name_can_be_queried() {
     let page = query(&weir, "odd", "id = '7'", "&key=id&select=id,a.b,c");
     assert_eq!(page["rows"][0]["value"], json!({ "id": "7", "a": { "b": 3 }, "c": 4 }));
 }
+
+#[test]
+fn an_undecodable_row_fails_a_query_unless_it_is_skipped() {
+    let weir = start(&[]);
+    for key in ["oslo/7", "stray"] {
+        weir.ok(&["kv", "put", "orders", key, r#"{"n":1}"#], "");
+    }
+    for output in ["limit=5", "count", "sum=n"] {
+        let request = format!("GET /kv/orders?key=shop,id&where=n%3D1&{output}");
+        let failed = http(&weir, &request, &[], "");
+        assert!(failed.body.contains("cannot decode row 'stray'"), "{}", failed.body);
+    }
+    let counted = query(&weir, "orders", "n = 1", "&key=shop,id&count&skip_invalid");
+    assert_eq!(counted["count"], 1);
+}
