@@ -19,11 +19,6 @@ def product_files(source_dir: Path) -> list[Path]:
     return sorted(path for path in source_dir.rglob("*.rs") if not TEST_PATH.search(path.relative_to(source_dir).as_posix()))
 
 
-def line_count(path: Path) -> int:
-    """Lines outside inline test modules, including comments and blank lines."""
-    return INLINE_TEST_MODULE.sub("", path.read_text()).count("\n")
-
-
 def product_code(text: str) -> str:
     """The text without inline test modules, comments and literals. Line numbers are preserved."""
     for pattern in (INLINE_TEST_MODULE, COMMENT_OR_LITERAL):

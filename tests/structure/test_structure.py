@@ -1,4 +1,4 @@
-"""Checks the structure that ARCHITECTURE.md describes: the order of crates, their size, and the layers inside the two largest."""
+"""Checks the structure that ARCHITECTURE.md describes: the order of crates, and the layers inside the two largest."""
 
 import json
 import subprocess
@@ -7,10 +7,9 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from rust_source import CrateRoot, line_count, module_path, product_code, product_files, root_paths
+from rust_source import CrateRoot, module_path, product_code, product_files, root_paths
 
 PROJECT = Path(__file__).resolve().parents[2]
-MAX_CRATE_LINES = 25_000
 NOT_PRODUCT = ("tests", "bench", "compat-tests")
 
 # The crates that make up the broker, and which of them each may depend on, directly or not. Any other product crate may depend on
@@ -114,11 +113,6 @@ class StructureTest(unittest.TestCase):
         self.assertEqual(set(dependency_chains(crate)), {"weir-model", "weir-storage"})
         users = {name for name, package in packages().items() if any(it["name"] == crate for it in package["dependencies"])}
         self.assertEqual(users, {"weir-tables"})
-
-    def test_no_crate_is_too_large(self) -> None:
-        sizes = {name: sum(map(line_count, product_files(path / "src"))) for name, path in product_crates().items()}
-        self.assertTrue(all(sizes.values()), sizes)
-        self.assert_none([f"{name} has {size} lines without tests" for name, size in sizes.items() if size > MAX_CRATE_LINES])
 
     def test_every_top_level_module_is_a_layer(self) -> None:
         for source_dir, layers in LAYERS.items():

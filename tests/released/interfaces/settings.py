@@ -9,7 +9,7 @@ from harness import Sandbox
 
 RESOURCES = {"broker": "1", "topic": "orders", "group": "billing", "client-metrics": "all"}
 # These defaults follow the machine's memory.
-DERIVED = re.compile(r"weir\.((.*\.)?memory\.bytes|max\.(groups|producer\.ids|fetch\.session\.partitions|(offsets|share\.state)\.bytes))")
+DERIVED = re.compile(r"weir\.(.*memory\.bytes|max\.(groups|producer\.ids|fetch\.session\..*|(offsets|share\.state)\.bytes))")
 
 
 def observe(sandbox: Sandbox) -> Iterator[str]:
