@@ -193,3 +193,14 @@ fn an_undecodable_row_fails_a_query_unless_it_is_skipped() {
     let counted = query(&weir, "orders", "n = 1", "&key=shop,id&count&skip_invalid");
     assert_eq!(counted["count"], 1);
 }
+
+#[test]
+fn scan_pages_through_sort_values_that_no_url_holds() {
+    let weir = start(&[]);
+    for (key, end) in ('a'..='f').zip((0..6).rev()) {
+        let row = format!(r#"{{"s":"{}{end}"}}"#, "x".repeat(900_000));
+        assert!(http(&weir, &format!("PUT /kv/big/{key}"), &[], &row).status < 300);
+    }
+    let rows = weir.ok(&["kv", "scan", "big", "--order", "s"], "");
+    assert_eq!(rows.lines().map(|line| &line[..1]).collect::<String>(), "fedcba");
+}

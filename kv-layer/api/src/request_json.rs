@@ -20,7 +20,10 @@ use crate::{Key, Operation, Request, Search, Table, Transaction, Write, reading}
 pub const MAX_BODY_BYTES: usize = 24 << 20;
 /// The maximum number of rows per request and per page.
 pub const MAX_ROWS: usize = 10_000;
+/// The maximum size of a query without its cursor.
 const MAX_SEARCH_BYTES: usize = 1 << 20;
+/// A cursor contains a row's sort values in base64. This is enough for any row of the default maximum size.
+const MAX_CURSOR_BYTES: usize = 2 << 20;
 
 /// The body of `POST /kv/TABLE`.
 #[derive(Deserialize)]
@@ -58,6 +61,11 @@ struct SearchBody {
     arg: Arguments,
     #[serde(flatten)]
     params: serde_json::Map<String, serde_json::Value>,
+}
+
+#[derive(Deserialize)]
+struct CursorField<'a> {
+    after: &'a str,
 }
 
 impl Request {
@@ -174,7 +182,15 @@ impl Request {
 }
 
 fn parse_search(find: &str) -> Result<Search> {
-    if find.len() > MAX_SEARCH_BYTES {
+    // Only a string counts, because a tree of other values would take many times its size.
+    let cursor = (find.len() > MAX_SEARCH_BYTES).then(|| serde_json::from_str::<CursorField<'_>>(find).ok());
+    let cursor_bytes = cursor.flatten().map_or(0, |field| field.after.len());
+    if cursor_bytes > MAX_CURSOR_BYTES {
+        return Err(Error::invalid(format!(
+            "the cursor exceeds {MAX_CURSOR_BYTES} bytes, because it contains the sort values of a row: sort by shorter fields"
+        )));
+    }
+    if find.len() - cursor_bytes > MAX_SEARCH_BYTES {
         let (what, limit) = ("the query".to_owned(), MAX_SEARCH_BYTES as u64);
         return Err(Error::TooLarge { what, limit });
     }

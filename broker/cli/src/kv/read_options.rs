@@ -26,6 +26,11 @@ impl ReadOptionArgs {
         let as_of = self.as_of.map(|as_of| format!("as_of={as_of}"));
         as_of.or_else(|| self.follower.then(|| "follower".to_owned()))
     }
+
+    /// The same options as the object of a `POST`.
+    pub(super) fn body_fields(&self) -> serde_json::Value {
+        serde_json::json!({ "follower": self.follower, "as_of": self.as_of.map(|as_of| as_of.to_string()) })
+    }
 }
 
 fn parse_as_of(text: &str) -> Result<AsOf, String> {

@@ -5,12 +5,15 @@ use std::io::{BufWriter, Write};
 use clap::{Args, ValueEnum};
 use model::JsonRow;
 use serde::Deserialize;
+use serde_json::json;
 use serde_json::value::RawValue;
 
 use super::TableArgs;
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::http_client::{HttpClient, HttpResponse, table_query, url_encode};
+use crate::http_client::{HttpClient, HttpResponse, table_path, table_query, url_encode};
+
+const PAGE_ROWS: u64 = 1_000;
 
 #[derive(Debug, Args)]
 pub(super) struct ScanArgs {
@@ -99,9 +102,15 @@ pub(super) async fn run(args: &ScanArgs) -> Result<(), ToolError> {
 pub(super) async fn scan_and_print(args: &ScanArgs, condition: &str) -> Result<(), ToolError> {
     let http = HttpClient::new(&args.cluster)?;
     let mut stdout = BufWriter::new(std::io::stdout().lock());
-    let (mut left, mut after) = (args.limit.unwrap_or(u64::MAX), None);
+    let (mut left, mut after) = (args.limit.unwrap_or(u64::MAX), None::<String>);
     while left > 0 {
-        let response = http.get(&args.page_path(condition, left, after.as_deref())).await?;
+        let response = match after.as_deref() {
+            Some(cursor) if !args.order.is_empty() => {
+                let body = args.sorted_page_body(condition, left, cursor);
+                http.post(&table_path(&args.table.table), body).await?
+            }
+            cursor => http.get(&args.page_path(condition, left, cursor)).await?,
+        };
         print_query_warning(&response)?;
         if args.explain {
             let plan: ExplainResponse = response.json()?;
@@ -128,7 +137,7 @@ pub(super) async fn scan_and_print(args: &ScanArgs, condition: &str) -> Result<(
 
 impl ScanArgs {
     fn page_path(&self, condition: &str, left: u64, after: Option<&str>) -> String {
-        let page_size = if self.count { u32::MAX.into() } else { 1_000 };
+        let page_size = if self.count { u32::MAX.into() } else { PAGE_ROWS };
         let mut params = vec![format!("limit={}", left.min(page_size))];
         let given = [
             ("prefix", self.prefix.as_str()),
@@ -147,6 +156,16 @@ impl ScanArgs {
                 .map(|(name, _)| name.to_owned()),
         );
         table_query(&self.table.table, &params.join("&"))
+    }
+
+    /// The cursor of a sorted query contains a row's sort values, which can be too long for a URL.
+    fn sorted_page_body(&self, condition: &str, left: u64, after: &str) -> String {
+        let mut body = self.reading.body_fields();
+        body["find"] = json!({
+            "prefix": self.prefix, "where": condition, "order": self.order, "after": after, "limit": left.min(PAGE_ROWS),
+            "scan": self.scan,
+        });
+        body.to_string()
     }
 
     fn print_row(&self, row: &RawValue, out: &mut impl Write) -> Result<(), ToolError> {
