@@ -406,6 +406,12 @@ async fn open_and_aborted_transactions_are_not_read() {
     feed(&weir, "produce t -K =", "a={}\n");
     run(&weir, "view create v --from t");
     assert_eq!(rows(&weir, "v"), json!({}));
+    let late = http(&weir, "GET /kv/v/a?min_offset=0:1&timeout_ms=50", &[], "");
+    assert!(
+        late.status == 504 && late.body.contains("open transaction"),
+        "{}",
+        late.body
+    );
     run(&weir, "transaction abort open --yes");
     assert_eq!(get(&weir, "/kv/v/a?min_offset=0:1"), json!({}));
     assert_eq!(wait(&weir, "v")["skipped"], 0);

@@ -64,10 +64,17 @@ impl TableService {
         if table.reading != Reading::Newest && (freshness.fresh || !freshness.min_offsets.is_empty()) {
             return Err(Error::invalid("min_offset and fresh cannot be combined with follower or as_of").into());
         }
-        Ok(self
-            .views()?
-            .await_readable(table.name.clone(), keys, freshness)
-            .await?)
+        match self.views()?.await_readable(table.name.clone(), keys, freshness).await {
+            Err(Error::Timeout) => {
+                let message = format!(
+                    "view '{0}' has not caught up in time: it lags or is paused (see `weir view describe {0}`), or waits for an \
+                     open transaction on its source (see `weir transaction list`)",
+                    table.name
+                );
+                Err(ApiError::new(504, "timeout", message))
+            }
+            result => Ok(result?),
+        }
     }
 
     /// Ends the watch of a view at its next event or heartbeat after the view has paused or stopped. Silence would mean

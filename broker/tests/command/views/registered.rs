@@ -93,7 +93,18 @@ fn registered_keys_and_values_are_decoded_even_if_their_schema_is_late() {
     feed(&weir, "produce t -K =", "a=\0\0\0\0\x09\x02\nb=\0\0\0\0\x01\x02\x02\n");
     await_state(&weir, "v", "paused");
     run(&weir, "view resume v --accept-loss");
-    assert_eq!(rows(&weir, "v")["b"], json!({"id": 1, "age": 1}));
+    assert_eq!(rows(&weir, "v")["b"], json!({"id": 1, "age": 1, "pets": 0}));
+}
+
+#[test]
+fn older_records_get_the_defaults_of_the_latest_schema() {
+    let weir = Weir::start();
+    run(&weir, "topic create t");
+    register(&weir, "t-value", "", &[("id", "int")]);
+    register(&weir, "t-value", "", &[("id", "int"), ("tier", "int")]);
+    feed(&weir, "produce t -K =", "a=\0\0\0\0\x01\x02\nb=\0\0\0\0\x02\x04\0\n");
+    create(&weir, "v --from t --format schema --where tier=0 --group-by tier");
+    assert_eq!(rows(&weir, "v"), json!({"0": {"tier": 0, "count": 2}}));
 }
 
 #[test]
