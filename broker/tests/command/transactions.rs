@@ -14,6 +14,10 @@ use crate::harness::Weir;
 
 /// Writes a record into the topic `t`, in a transaction that it leaves open.
 pub(crate) async fn begin(weir: &Weir, id: &'static str) {
+    begin_with(weir, id, None, b"open").await;
+}
+
+pub(crate) async fn begin_with(weir: &Weir, id: &'static str, key: Option<&[u8]>, value: &[u8]) {
     let options = Options {
         bootstrap: vec![weir.connect().peer_addr().unwrap().to_string().parse().unwrap()],
         timeout: Duration::from_secs(120),
@@ -36,7 +40,7 @@ pub(crate) async fn begin(weir: &Weir, id: &'static str) {
         tokio::time::sleep(Duration::from_millis(50)).await;
     };
     let batch = BatchBuilder::new(Codec::None).producer(producer.producer_id.0, producer.producer_epoch, 0);
-    let records = batch.transactional().push(0, None, Some(b"open"), &[]).build();
+    let records = batch.transactional().push(0, key, Some(value), &[]).build();
     let topic = TopicProduceData::default()
         .with_name(StrBytes::from_static_str("t").into())
         .with_partition_data(vec![PartitionProduceData::default().with_records(Some(records))]);

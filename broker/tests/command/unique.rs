@@ -121,3 +121,23 @@ async fn unique_index_over_duplicates_is_rejected() {
     weir.ok(&["kv", "put", "users", "bo", r#"{"email":"a@x"}"#], "");
     weir.stop();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unique_index_is_not_added_unchecked_behind_an_open_transaction() {
+    let weir = Weir::open(
+        tempfile::tempdir().unwrap(),
+        &["--set", "transaction.state.log.num.partitions=1"],
+    );
+    weir.ok(&["topic", "create", "t", "-p", "1", "-c", "cleanup.policy=compact"], "");
+    weir.ok(&["config", "set", "kv.enable=true", "--topic", "t"], "");
+    for key in ["a", "b"] {
+        weir.ok(&["kv", "put", "t", key, r#"{"n":1}"#], "");
+    }
+    crate::transactions::begin_with(&weir, "open", Some(b"z"), b"{}").await;
+    for command in ["kv add-index t n:unique", "config set kv.indexes=n:unique --topic t"] {
+        let refused = weir.cli(&Vec::from_iter(command.split(' ')));
+        let has_cause = refused.err.contains("was not added") && refused.err.contains("a Kafka transaction is open");
+        assert!(refused.code == Some(1) && has_cause, "{}", refused.err);
+        assert_eq!(weir.json(&["kv", "stats", "t"])["indexes"], json!([]));
+    }
+}

@@ -18,6 +18,9 @@ const EMPTY_INDEX_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Precedes the duplicates in the state of a unique index.
 const FAILED_PREFIX: &str = "failed, but enforced for new writes: ";
 
+/// Precedes the reason why the build of a unique index cannot continue.
+const BLOCKED_PREFIX: &str = "building, will retry: ";
+
 #[derive(Debug, Args)]
 pub(super) struct AddIndexArgs {
     #[command(flatten)]
@@ -42,23 +45,33 @@ pub(super) async fn run(args: &AddIndexArgs) -> Result<(), ToolError> {
     if args.index.is_unique() {
         let name = args.index.clone().plain().to_string();
         let state = await_unique_index(&args.table.table, &name, &args.cluster).await?;
-        if is_new && let Some(rows) = state.strip_prefix(FAILED_PREFIX) {
+        if is_new && let Some(problem) = rejection(&state) {
             // The build took longer than the broker waits for it.
             let mut list = indexes::read(&cluster, &args.table.table).await?;
             list.retain(|index| *index != args.index);
             indexes::write(&cluster, &args.table.table, &list).await?;
-            let rows = rows.rsplit_once(". Change").map_or(rows, |(rows, _)| rows);
-            bail!(
-                "index {} was not added: {rows}. Change or delete the duplicates, and add it again",
-                args.index
-            );
+            bail!("index {} was not added: {problem}", args.index);
         }
-        if state.starts_with("failed") {
-            bail!("index {} {state}", args.index);
+        if state != "ready" {
+            bail!(
+                "index {} is not ready ({state})\n  `weir kv stats {}` shows its state",
+                args.index,
+                args.table.table
+            );
         }
         eprintln!("{}: {state}", args.index);
     }
     Ok(())
+}
+
+/// Why a new unique index in this state cannot stay.
+fn rejection(state: &str) -> Option<String> {
+    if let Some(rows) = state.strip_prefix(FAILED_PREFIX) {
+        let rows = rows.rsplit_once(". Change").map_or(rows, |(rows, _)| rows);
+        return Some(format!("{rows}. Change or delete the duplicates, and add it again"));
+    }
+    let cause = state.strip_prefix(BLOCKED_PREFIX)?;
+    Some(format!("the rows could not be checked for duplicates: {cause}"))
 }
 
 /// Warns if no row has a value for the index. Runs `explain` on a query that would use the index.

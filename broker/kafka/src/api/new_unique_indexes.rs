@@ -31,8 +31,34 @@ pub(super) struct NewUniqueIndexes {
     request: Request,
     /// The type and name of all its resources.
     resources: Vec<(i8, StrBytes)>,
-    /// Each topic with its indexes, and whether the client may read its rows.
-    topics: Vec<(String, Vec<Index>, bool)>,
+    topics: Vec<TableChange>,
+}
+
+struct TableChange {
+    topic: String,
+    before: Vec<Index>,
+    after: Vec<Index>,
+    /// Whether the client may read the rows.
+    may_read: bool,
+}
+
+impl TableChange {
+    /// Drops the new unique indexes, which could not be checked because of `cause`. Returns the error for the client.
+    async fn withdraw(&self, tables: &Tables, cause: &Error) -> String {
+        let mut kept = tables.indexes(&self.topic);
+        let listed = kept.len();
+        kept.retain(|it| !it.is_unique() || self.before.contains(it) || !self.after.contains(it));
+        if kept.len() == listed {
+            return cause.to_string();
+        }
+        let change = [("kv.indexes".to_owned(), Index::text(&kept))];
+        match tables.alter_checked(&self.topic, change.into()).await {
+            Ok(()) => {
+                format!("the unique index was not added, because the rows could not be checked for duplicates: {cause}")
+            }
+            Err(_) => cause.to_string(),
+        }
+    }
 }
 
 impl NewUniqueIndexes {
@@ -77,7 +103,12 @@ impl NewUniqueIndexes {
                 && may(Operation::AlterConfigs)
                 && tables.announce_indexes(name, &indexes)
             {
-                topics.push((name.to_string(), indexes, may(Operation::Read)));
+                topics.push(TableChange {
+                    topic: name.to_string(),
+                    before: tables.indexes(name),
+                    after: indexes,
+                    may_read: may(Operation::Read),
+                });
             }
         }
         (!topics.is_empty()).then(|| NewUniqueIndexes {
@@ -93,7 +124,7 @@ impl NewUniqueIndexes {
         })
     }
 
-    /// Replaces the request's outcome with an error if an index has duplicates.
+    /// Replaces the request's outcome with an error if an index has duplicates, or its check fails.
     pub(super) fn confirm(self, mut outcome: Outcome) -> Outcome {
         Outcome::later(async move {
             while let Outcome::Later(later) | Outcome::Detached(later) = outcome {
@@ -103,10 +134,15 @@ impl NewUniqueIndexes {
                 return outcome;
             }
             let (deadline, mut problems) = (Instant::now() + BUILD_WAIT, Vec::new());
-            for (topic, indexes, may_read) in &self.topics {
-                let confirmed = timeout_at(deadline, self.tables.confirm_indexes(topic, indexes, *may_read)).await;
-                if let Ok(Err(error @ Error::Invalid { .. })) = confirmed {
-                    problems.push(error.to_string());
+            for change in &self.topics {
+                let confirmed = self
+                    .tables
+                    .confirm_indexes(&change.topic, &change.after, change.may_read);
+                let confirmed = timeout_at(deadline, confirmed).await;
+                match confirmed {
+                    Ok(Err(error @ Error::Invalid { .. })) => problems.push(error.to_string()),
+                    Ok(Err(error)) => problems.push(change.withdraw(&self.tables, &error).await),
+                    Ok(Ok(())) | Err(_) => {}
                 }
             }
             match problems.is_empty() {
