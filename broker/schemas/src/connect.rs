@@ -81,6 +81,37 @@ pub(crate) fn describe<T: PartialEq>(root: T, shape_of: ShapeOf<'_, T>) -> Strin
     writer.out.finish()
 }
 
+/// Adds the fields that only a reader's Connect schema has. The others keep the writer's types, which give the units of
+/// stored integers.
+pub(crate) fn with_added_fields(written: String, wanted: &str) -> String {
+    fn add(written: &mut Value, wanted: &Value) {
+        for inner in ["items", "values"] {
+            if let Some(written) = written.get_mut(inner) {
+                add(written, &wanted[inner]);
+            }
+        }
+        let Some(fields) = written.get_mut("fields").and_then(Value::as_array_mut) else {
+            return;
+        };
+        for field in wanted["fields"].as_array().into_iter().flatten() {
+            match fields.iter().position(|it| it["field"] == field["field"]) {
+                Some(at) => add(&mut fields[at], field),
+                None => fields.push(field.clone()),
+            }
+        }
+    }
+    match (
+        serde_json::from_str::<Value>(&written),
+        serde_json::from_str::<Value>(wanted),
+    ) {
+        (Ok(mut merged), Ok(wanted)) => {
+            add(&mut merged, &wanted);
+            merged.to_string()
+        }
+        _ => written,
+    }
+}
+
 impl<T: PartialEq> Writer<'_, T> {
     fn write_type(&mut self, ty: T, field: Option<&str>) {
         let is_cut = self.enclosing.len() > MAX_DEPTH || self.out.len() > MAX_BYTES || self.enclosing.contains(&ty);

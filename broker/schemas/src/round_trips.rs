@@ -242,6 +242,18 @@ fn rows_are_read_as_by_the_latest_schema() {
 }
 
 #[test]
+fn resolved_envelope_describes_added_fields() {
+    let old = avro(r#"{"name":"a","type":"int"}"#);
+    let new = avro(r#"{"name":"a","type":"long"},{"name":"tier","type":"string","default":"free"}"#);
+    let envelope = old.to_resolved_envelope(b"\x02", &new, &mut WorkBudget::for_bytes(0));
+    let fields = serde_json::json!([{"type": "int32", "field": "a"}, {"type": "string", "field": "tier"}]);
+    assert_eq!(
+        serde_json::from_str::<serde_json::Value>(&envelope.unwrap()).unwrap(),
+        serde_json::json!({"schema": {"type": "struct", "fields": fields}, "payload": {"a": 1, "tier": "free"}})
+    );
+}
+
+#[test]
 fn times_round_trip_over_their_whole_range() {
     let mut random = Random(0);
     for _ in 0..SEEDS {

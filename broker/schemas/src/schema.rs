@@ -2,8 +2,9 @@
 
 use std::borrow::Cow;
 use std::fmt;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -105,7 +106,12 @@ pub struct Schema {
     fingerprints: Fingerprints,
     /// The Protobuf message name and the Connect schema of the first payload that needed one.
     connect_schema: OnceLock<(Option<String>, String)>,
+    /// The Connect schema of the last payload that was resolved against another schema.
+    resolved_connect_schema: Mutex<Option<(Resolution, Arc<str>)>>,
 }
+
+/// The fingerprint of a reader's schema, and the Protobuf message name.
+type Resolution = ([u8; 32], Option<String>);
 
 enum ParsedSchema {
     Avro(Avro),
@@ -134,6 +140,7 @@ impl Schema {
             text: forms.text,
             canonical: forms.canonical,
             connect_schema: OnceLock::new(),
+            resolved_connect_schema: Mutex::new(None),
         })
     }
 
@@ -209,6 +216,42 @@ impl Schema {
             _ => describe().into(),
         };
         Ok([r#"{"schema":"#, &schema, r#","payload":"#, &json, "}"].concat())
+    }
+
+    /// Like [`Schema::to_envelope`], as a consumer with the schema `reader` sees the payload.
+    pub(crate) fn to_resolved_envelope(
+        &self,
+        payload: &[u8],
+        reader: &Schema,
+        budget: &mut WorkBudget,
+    ) -> Result<String, ValidationError> {
+        let (json, message) = match (&self.inner, &reader.inner) {
+            (ParsedSchema::Avro(_), ParsedSchema::Avro(_)) if std::ptr::eq(self, reader) => {
+                return self.to_envelope(payload, budget);
+            }
+            (ParsedSchema::Avro(writer), ParsedSchema::Avro(reader)) => {
+                let mut out = JsonWriter::with_sortable_timestamps();
+                writer.read(payload, Some(reader), budget, &mut out)?;
+                (out.finish(), None)
+            }
+            (ParsedSchema::Protobuf(writer), ParsedSchema::Protobuf(reader)) => {
+                let json = writer.resolve(payload, reader, false, budget)?;
+                (json, Some(writer.message_name(payload, budget)?))
+            }
+            _ => return self.to_envelope(payload, budget),
+        };
+        let resolution: Resolution = (reader.fingerprints.0[0][0], message);
+        let cached = self.resolved_connect_schema.lock().clone();
+        let schema: Arc<str> = match cached.filter(|it| it.0 == resolution) {
+            Some((_, schema)) => schema,
+            None => {
+                let [written, wanted] = [self, reader].map(|it| it.connect_schema(resolution.1.as_deref()));
+                let schema: Arc<str> = crate::connect::with_added_fields(written, &wanted).into();
+                *self.resolved_connect_schema.lock() = Some((resolution, schema.clone()));
+                schema
+            }
+        };
+        Ok([r#"{"schema":"#, &*schema, r#","payload":"#, json.as_str(), "}"].concat())
     }
 
     pub(crate) fn connect_schema(&self, message: Option<&str>) -> String {

@@ -116,19 +116,33 @@ impl<'v> Values<'v> {
         self.resolve(reader, value, false)
     }
 
+    /// Like [`Values::envelope_of`], as a consumer with the schema `reader` sees the value.
+    pub fn resolved_envelope_of(&mut self, reader: Option<i32>, value: &[u8]) -> Result<String, ValueError> {
+        if reader.is_none() {
+            return self.envelope_of(value);
+        }
+        let reader = self.other_reader(reader, value)?;
+        self.with_schema(value, None, |writer, payload, budget| {
+            writer.to_resolved_envelope(payload, reader.as_deref().unwrap_or(writer), budget)
+        })
+    }
+
     fn resolve(&mut self, reader: Option<i32>, value: &[u8], is_row: bool) -> Result<String, ValueError> {
-        let (id, _) = framed(value).ok_or(ValueError::NotFramed)?;
-        let reader = reader
-            .filter(|reader| *reader != id)
-            .map(|reader| self.schema(reader, None));
-        let reader = match reader {
-            // No consumer can be expected to use a schema that does not parse.
-            Some(Err(ValueError::Unparsed(..))) => None,
-            reader => reader.transpose()?,
-        };
+        let reader = self.other_reader(reader, value)?;
         self.with_schema(value, None, |writer, payload, budget| {
             writer.resolve(payload, reader.as_deref().unwrap_or(writer), is_row, budget)
         })
+    }
+
+    /// The reader's schema, unless it is the value's own.
+    fn other_reader(&mut self, reader: Option<i32>, value: &[u8]) -> Result<Option<Arc<Schema>>, ValueError> {
+        let (id, _) = framed(value).ok_or(ValueError::NotFramed)?;
+        let other = reader.filter(|reader| *reader != id);
+        match other.map(|reader| self.schema(reader, None)) {
+            // No consumer can be expected to use a schema that does not parse.
+            Some(Err(ValueError::Unparsed(..))) => Ok(None),
+            reader => reader.transpose(),
+        }
     }
 
     /// Decodes a value to a JSON object with its writer's schema alone, which may belong to any subject.
