@@ -15,6 +15,9 @@ const BLOCK_BYTES: usize = 256 << 10;
 /// The expiry value that marks a tombstone.
 const TOMBSTONE_EXPIRY: i64 = -1;
 
+/// A row's key and number, and the number of the row that has that key now.
+type Replaced = (Vec<u8>, u64, Option<u64>);
+
 /// A row of a table.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Row<'a> {
@@ -186,9 +189,9 @@ impl Rows {
         })
     }
 
-    /// The key and number of the first row that was replaced or deleted, and the number of the row that has that key now.
-    pub(crate) fn first_replaced(&mut self) -> Result<Option<(Vec<u8>, u64, Option<u64>)>> {
-        let mut found: Option<(Vec<u8>, u64, Option<u64>)> = None;
+    /// The first row that was replaced or deleted.
+    pub(crate) fn first_replaced(&mut self) -> Result<Option<Replaced>> {
+        let mut found: Option<Replaced> = None;
         if self.count() < self.pushed {
             self.scan(|row, number, live| {
                 match (&mut found, live.contains(number)) {

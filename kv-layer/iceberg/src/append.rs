@@ -82,7 +82,7 @@ impl Appender {
             cluster,
             topic: topic.to_owned(),
             location,
-            decoder: Decoder::new(options.values),
+            decoder: Decoder::new(options.values, topic),
             options,
         }
     }

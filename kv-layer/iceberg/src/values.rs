@@ -27,6 +27,8 @@ pub enum Values {
 #[derive(Debug)]
 pub(crate) struct Decoder {
     values: Values,
+    /// The subject whose latest schema supplies the defaults of later fields.
+    subject: String,
     state: State,
     cache: SchemaCache,
     /// Whether `state` includes every schema that was registered before the current records were written.
@@ -34,9 +36,10 @@ pub(crate) struct Decoder {
 }
 
 impl Decoder {
-    pub(crate) fn new(values: Values) -> Self {
+    pub(crate) fn new(values: Values, topic: &str) -> Self {
         Decoder {
             values,
+            subject: format!("{topic}-value"),
             state: State::default(),
             cache: SchemaCache::default(),
             is_current: false,
@@ -59,7 +62,8 @@ impl Decoder {
             return Ok(Ok((self.values != Values::Bytes).then(|| value.clone())));
         }
         loop {
-            match registry::Values::new(&self.state, &self.cache, value.len()).json_of(value) {
+            let reader = self.state.latest_id(&self.subject);
+            match registry::Values::new(&self.state, &self.cache, value.len()).resolved_json_of(reader, value) {
                 Err(ValueError::Unknown { .. }) if !self.is_current => {
                     self.state = load_registry(cluster).await.map_err(Error::Registry)?;
                     self.is_current = true;

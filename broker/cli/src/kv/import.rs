@@ -14,8 +14,8 @@ use super::transfer::key_matcher::KeyMatcher;
 use super::transfer::log::Log;
 use super::transfer::schema_rows::ImportTable;
 use super::transfer::{
-    self, FormatName, STDIO_NAME, declaration, field_types, memory, now_ms, plural, run_blocking, source, table_writer,
-    with_hint,
+    self, FormatName, STDIO_NAME, declaration, field_types, memory, now_ms, plural, run_blocking, schema_rows, source,
+    table_writer, with_hint,
 };
 use super::{TableArgs, database};
 use crate::cluster_args::ClusterArgs;
@@ -184,6 +184,10 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
     let rows = table
         .encode(&cluster, rows, &mut read.settings, read.has_encoded_values)
         .await?;
+    let rows = match &read.origin {
+        Some(origin) => schema_rows::check_reader_schema(&cluster, origin, name, rows).await?,
+        None => rows,
+    };
     if args.dry_run {
         eprintln!("would import {} into {name}", plural(rows.count(), "row"));
         return Ok(());

@@ -15,7 +15,9 @@ use storage::record_batch::Record;
 
 use super::snapshot;
 use super::transfer::log::{self, Log};
-use super::transfer::{self, declaration, memory, now_ms, plural, run_blocking, source, table_writer, with_hint};
+use super::transfer::{
+    self, declaration, memory, now_ms, plural, run_blocking, schema_rows, source, table_writer, with_hint,
+};
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::warn;
 use crate::error::{ToolError, bail, failed};
@@ -108,7 +110,7 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
         let added = args.replay_log(&cluster, &origin, &mut read.spool).await;
         added.map_err(|problem| with_hint(problem, "nothing was written; --snapshot-only restores without the log"))?;
     }
-    let rows = read.spool.finish()?;
+    let rows = schema_rows::check_reader_schema(&cluster, &origin, name, read.spool.finish()?).await?;
     // A new table enforces its columns only after it has its rows, which may predate the declaration.
     let declared = read.settings.get(SETTING).and_then(|it| it.parse::<Columns>().ok());
     let lenient = declared

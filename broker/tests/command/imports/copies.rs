@@ -90,7 +90,22 @@ fn a_table_with_schemas_is_copied_byte_for_byte() {
     let later = avro.replace("}]}", r#"},{"name":"plan","type":"string","default":"free"}]}"#);
     register(&weir, "t-value", "AVRO", &later);
     assert_contains(&rows(&weir, "t")[0], r#""plan":"free""#);
+    let snapshots = tempfile::tempdir().unwrap();
+    let snapshots = snapshots.path().to_str().unwrap();
+    weir.ok(&["kv", "snapshot", "t", snapshots], "");
+    assert_contains(
+        &refusal(&weir, &["kv", "restore", snapshots, "restored"]),
+        "under subject restored-value",
+    );
+    assert_contains(
+        &import(&weir, &["csv", "-"], rows(&weir, "t").concat(), 1),
+        "under subject csv-value",
+    );
+    for kind in KINDS {
+        register(&weir, &format!("{kind}-value"), "AVRO", &later);
+    }
     let folder = assert_copies_equal(&weir, "%k %s");
+    assert_contains(&weir.ok(&["kv", "get", "csv", "a"], ""), r#""plan":"free""#);
     let file = place(&folder, "jsonl");
 
     create(&weir, "plain", &[]);
@@ -101,7 +116,7 @@ fn a_table_with_schemas_is_copied_byte_for_byte() {
         "{\"n\":1.50}\n"
     );
 
-    let edited = std::fs::read_to_string(&file).unwrap().replace("1.50", "2");
+    let edited = rows(&weir, "t")[2].replace("1.50", "2");
     assert_contains(&import(&weir, &["edited", "-"], edited, 1), "row \"c\": it was edited");
     let other = Weir::start();
     register(&other, "x", "JSON", r#"{"type":"object"}"#);
@@ -138,12 +153,9 @@ fn an_undecodable_row_fails_the_export() {
             "cannot decode row \"b\"",
         );
     }
-    assert_eq!(
-        weir.ok(&["kv", "export", "t", "-", "--allow-skipped"], "")
-            .lines()
-            .count(),
-        1
-    );
+    let said = weir.cli(&["kv", "export", "t", "-", "--allow-skipped"]);
+    assert_eq!((said.code, said.out.lines().count()), (Some(0), 1));
+    assert_contains(&said.err, "skipped row \"b\": its schema 7 is not registered");
 }
 
 #[test]
@@ -221,6 +233,21 @@ fn a_second_database_export_keeps_nothing_that_was_deleted() {
     weir.ok(&["produce", "t", "-K", "=", "-H", "trace=1"], "c={}\n");
     weir.ok(&export(&[]), "");
     assert_eq!(stored("replaced"), rows(&weir, "t"));
+}
+
+#[test]
+fn iceberg_gives_old_records_the_defaults_of_later_fields() {
+    let (weir, folder) = (Weir::start(), tempfile::tempdir().unwrap());
+    let avro = r#"{"type":"record","name":"R","fields":[{"name":"n","type":"int"}]}"#;
+    register(&weir, "t-value", "AVRO", avro);
+    weir.ok(&["topic", "create", "t", "-p", "1"], "");
+    weir.ok(&["produce", "t"], "\0\0\0\0\x01\x02\n");
+    let later = avro.replace("}]}", r#"},{"name":"plan","type":"string","default":"free"}]}"#);
+    register(&weir, "t-value", "AVRO", &later);
+    assert_contains(
+        &weir.cli(&["iceberg", "append", "t", &place(&folder, "lake")]).err,
+        "plan string",
+    );
 }
 
 #[test]

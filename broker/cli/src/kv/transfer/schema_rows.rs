@@ -7,17 +7,19 @@ use std::path::Path;
 use std::sync::Arc;
 
 use client::Cluster;
-use files::{Base64, Details, Row, Rows, Settings, Spool, has_schemas, quoted};
-use model::SkipReason;
+use files::{Base64, Details, Origin, Row, Rows, Settings, Spool, has_schemas, quoted};
 use model::columns::parse_decimal;
 use model::json::{Text, elements, members};
 use schemas::registry::{SchemaCache, State, ValueError, Values};
 
 use super::log::Log;
-use super::run_blocking;
+use super::{plural, run_blocking};
+use crate::confirm::warn;
 use crate::error::{ToolError, bail, failed};
 
 const VALUE_SETTING: &str = "kv.value";
+/// How many skipped rows are named.
+const MAX_NAMED_ROWS: u64 = 10;
 
 /// The table that an import writes to.
 pub(in crate::kv) struct ImportTable<'t> {
@@ -46,7 +48,10 @@ pub(in crate::kv) async fn decode(
                 let (value, details) = (fields.as_bytes(), &details.to_json());
                 decoded.put(Row { value, details, ..row }).map(drop)
             }
-            Err(_) if allow_skipped => {
+            Err(problem) if allow_skipped => {
+                if skipped < MAX_NAMED_ROWS {
+                    warn(&format!("skipped row {}: {problem}", quoted(row.key)));
+                }
                 skipped += 1;
                 Ok(())
             }
@@ -60,7 +65,12 @@ pub(in crate::kv) async fn decode(
         Ok::<_, files::Error>((decoded, skipped))
     })
     .await?;
-    log.note_skipped([(SkipReason::InvalidValue, skipped)]);
+    if skipped > MAX_NAMED_ROWS {
+        warn(&format!(
+            "skipped {} in all that cannot be decoded",
+            plural(skipped, "row")
+        ));
+    }
     Ok(decoded)
 }
 
@@ -92,10 +102,14 @@ impl ImportTable<'_> {
         }
         settings.insert(VALUE_SETTING.to_owned(), "schema".to_owned());
         let (registry, subject) = (load_registry(cluster).await?, subject_of(self.name));
+        let is_validated = self
+            .wanted
+            .get("weir.schema.validation")
+            .is_some_and(|it| it != "false");
         let encoded = run_blocking(move || {
             let (mut encoded, cache) = (Spool::new(&std::env::temp_dir(), 0)?, SchemaCache::default());
             rows.each(|row| {
-                let value = &encode_row(&registry, &cache, &subject, row)
+                let value = &encode_row(&registry, &cache, &subject, is_validated, row)
                     .map_err(|problem| files::Error::File(format!("row {}: {problem}", quoted(row.key))))?;
                 encoded.put(Row { value, ..row }).map(drop)
             })?;
@@ -110,8 +124,14 @@ impl ImportTable<'_> {
     }
 }
 
-/// Returns the exported value if it is still the row's, unless `subject` has schemas and its schema is not one of them.
-fn encode_row(registry: &State, cache: &SchemaCache, subject: &str, row: Row<'_>) -> Result<Vec<u8>, String> {
+/// Returns the exported value if it is still the row's, and the table accepts it and shows it with the same fields.
+fn encode_row(
+    registry: &State,
+    cache: &SchemaCache,
+    subject: &str,
+    is_validated: bool,
+    row: Row<'_>,
+) -> Result<Vec<u8>, String> {
     let values = |bytes: usize| Values::new(registry, cache, bytes);
     let encode = || values(row.value.len()).value_of(subject, row.value, None);
     let details = Details::parse(row.details)?;
@@ -119,21 +139,64 @@ fn encode_row(registry: &State, cache: &SchemaCache, subject: &str, row: Row<'_>
         return encode().map_err(|problem| problem.to_string());
     };
     let fields = values(exported.len()).resolved_row_of(details.reader, &exported);
-    let is_unchanged = fields
-        .as_ref()
-        .is_ok_and(|it| is_same_json(it, &String::from_utf8_lossy(row.value)));
+    let is_row = |fields: &String| is_same_json(fields, &String::from_utf8_lossy(row.value));
+    let is_unchanged = fields.as_ref().is_ok_and(is_row);
+    let shown = || values(exported.len()).resolved_row_of(registry.latest_id(subject), &exported);
     let of_subject = || values(exported.len()).check_all(subject, [Some(&exported)].into_iter());
-    if is_unchanged && of_subject().is_ok() {
+    if is_unchanged && (of_subject().is_ok() || (!is_validated && shown().is_ok_and(|it| is_row(&it)))) {
         return Ok(exported);
     }
     match (encode(), fields) {
-        (Err(ValueError::NoVersion(_)), _) if is_unchanged => Ok(exported),
+        (Err(ValueError::NoVersion(_)), _) if is_unchanged => Err(missing_reader_message(details.reader, subject)),
         (Err(missing @ ValueError::NoVersion(_)), Ok(_)) => Err(format!(
             "it was edited, or its schema id means another schema in this cluster, and {missing}"
         )),
         (Err(missing @ ValueError::NoVersion(_)), Err(problem)) => Err(format!("{problem}, and {missing}")),
         (encoded, _) => encoded.map_err(|problem| problem.to_string()),
     }
+}
+
+/// Fails if the rows of a snapshot would have other fields in table `name`, because its subject has no schema.
+pub(in crate::kv) async fn check_reader_schema(
+    cluster: &Arc<Cluster>,
+    origin: &Origin,
+    name: &str,
+    mut rows: Rows,
+) -> Result<Rows, ToolError> {
+    if !has_schemas(&origin.settings) || origin.table == name {
+        return Ok(rows);
+    }
+    let (registry, subject) = (load_registry(cluster).await?, subject_of(name));
+    let reader = registry.latest_id(&subject_of(&origin.table));
+    if reader.is_none() || registry.latest_id(&subject).is_some() {
+        return Ok(rows);
+    }
+    let checked = run_blocking(move || {
+        let cache = SchemaCache::default();
+        rows.each(|row| {
+            let fields = |reader: Option<i32>| {
+                Values::new(&registry, &cache, row.value.len()).resolved_row_of(reader, row.value)
+            };
+            match (fields(reader), fields(None)) {
+                (Ok(original), Ok(copy)) if !is_same_json(&original, &copy) => {
+                    let problem = missing_reader_message(reader, &subject);
+                    Err(files::Error::File(format!("row {}: {problem}", quoted(row.key))))
+                }
+                _ => Ok(()),
+            }
+        })?;
+        Ok::<_, files::Error>(rows)
+    });
+    checked
+        .await
+        .map_err(|problem| failed!("{problem}\n  nothing was written"))
+}
+
+fn missing_reader_message(reader: Option<i32>, subject: &str) -> String {
+    let schema = reader.map_or("its schema".to_owned(), |id| format!("schema {id}"));
+    format!(
+        "the table needs {schema} to show the same fields, such as later ones with defaults: register it under subject {subject}"
+    )
 }
 
 /// Compares by value, because formats and databases reorder fields and respell numbers and strings.
