@@ -5,7 +5,6 @@
 use std::cell::Cell;
 
 use bytes::Bytes;
-use model::json;
 use schemas::registry::{State, ValueError, Values};
 use weir_view::{DecodeError, Envelope, SourceRecord};
 
@@ -80,17 +79,13 @@ impl<'a> SchemaReader<'a> {
             }
             // A change event has the row as the database had it.
             _ if is_key || definition.unwrap == Some(Envelope::Debezium) => values.envelope_of(bytes),
-            _ => values.envelope_of(bytes).map(|envelope| {
-                let latest = self.newer_schema(&state, bytes);
-                let resolved = latest.and_then(|id| {
-                    Values::new(&state, parsed, bytes.len())
-                        .resolved_row_of(Some(id), bytes)
-                        .ok()
-                });
-                resolved
-                    .and_then(|row| with_defaults(&envelope, &row))
-                    .unwrap_or(envelope)
-            }),
+            _ => match self.newer_schema(&state, bytes) {
+                None => values.envelope_of(bytes),
+                // A version that cannot read the value has no defaults for it.
+                reader => values
+                    .resolved_envelope_of(reader, bytes)
+                    .or_else(|_| Values::new(&state, parsed, bytes.len()).envelope_of(bytes)),
+            },
         })
     }
 
@@ -99,45 +94,6 @@ impl<'a> SchemaReader<'a> {
         let ((id, _), latest) = (schemas::framed(value)?, state.latest_id(&self.value_subject)?);
         (id != latest && state.schema_ids(&self.value_subject).any(|it| it == id)).then_some(latest)
     }
-}
-
-/// Adds the fields that only `resolved` has to an envelope's payload. The others stay as the envelope's schema describes them.
-fn with_defaults(envelope: &str, resolved: &str) -> Option<String> {
-    let parts = json::members(envelope)?;
-    let [(_, schema), (_, payload)] = &parts[..] else {
-        return None;
-    };
-    let mut merged = Vec::from(format!(r#"{{"schema":{schema},"payload":"#));
-    push_merged(payload, resolved, &mut merged);
-    merged.push(b'}');
-    String::from_utf8(merged).ok()
-}
-
-/// The recursion is as deep as the value, which its decoder has limited.
-fn push_merged(written: &str, resolved: &str, out: &mut Vec<u8>) {
-    let objects = (written != resolved).then(|| json::members(written).zip(json::members(resolved)));
-    let Some((written, resolved)) = objects.flatten() else {
-        out.extend_from_slice(written.as_bytes());
-        return;
-    };
-    // Names with `@` are not fields.
-    let is_added = |name: &str| !name.starts_with('@') && written.iter().all(|it| it.0 != name);
-    out.push(b'{');
-    for (index, (name, value)) in written
-        .iter()
-        .chain(resolved.iter().filter(|it| is_added(&it.0)))
-        .enumerate()
-    {
-        out.extend((index > 0).then_some(b','));
-        json::push_text(name, out);
-        out.push(b':');
-        let is_nested = index < written.len() && value.starts_with('{');
-        match is_nested.then(|| resolved.iter().find(|it| it.0 == *name)).flatten() {
-            Some((_, other)) => push_merged(value, other, out),
-            None => out.extend_from_slice(value.as_bytes()),
-        }
-    }
-    out.push(b'}');
 }
 
 /// A key from `LongSerializer` can happen to be a schema id and a valid payload, so the topic's subjects decide.
