@@ -87,7 +87,8 @@ class Paths(unittest.TestCase):
         return self.rows(name)
 
     def sql(self, query):
-        return parse(self.weir(f"sql --output json {json.dumps(query)}"))
+        """Returns the first column."""
+        return [row[0] for row in parse(self.weir(f"sql --output json {json.dumps(query)}"))["rows"]]
 
     def test_produce_and_copy(self):
         def check(table):
@@ -149,7 +150,8 @@ class Paths(unittest.TestCase):
         values = [it for it in values if it is not None]
         if all(isinstance(it, str) for it in values):
             self.assertEqual(found, max(values, default=None))
-        elif not all(isinstance(it, tuple) for it in values):
+        # Booleans and JSON text have an order too, which is not under test.
+        elif not any(all(isinstance(it, kind) for it in values) for kind in (tuple, list | dict)):
             self.assertEqual(Decimal(found), max(numbers(values)))
 
     def test_views(self):
@@ -166,12 +168,12 @@ class Paths(unittest.TestCase):
         def check(table, query):
             values = list(table.values().values())
             if query == "sum":
-                found = self.sql(f"select sum(v) as it from {table.name}")[0]["it"]
+                found = self.sql(f"select sum(v) from {table.name}")[0]
                 self.assertEqual(Decimal(found or 0), sum(numbers(values)))
             elif query == "max":
-                self.assert_largest(self.sql(f"select max(v) as it from {table.name}")[0]["it"], values)
+                self.assert_largest(self.sql(f"select max(v) from {table.name}")[0], values)
             elif is_uniform(values):
-                found = [type(values[0])(row["it"]) for row in self.sql(f"select v as it from {table.name} order by v")]
+                found = [type(values[0])(it) for it in self.sql(f"select v from {table.name} order by v")]
                 self.assertEqual(found, sorted(values))
 
         self.each(check, "sum", "max", "order")

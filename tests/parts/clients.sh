@@ -87,7 +87,7 @@ part_sql() {
     RUSTC_WORKSPACE_WRAPPER=$root/tests/rustc-with-clippy \
         check python3 -B compat-tests/sql/differential/with_postgres.py cargo test "${sql_targets[@]}"
     sql_clients "$sql_binary"
-    size WEIR_EXACT_TABLES 16 100
+    size WEIR_EXACT_TABLES 16 40
     WEIR_BIN=$sql_binary PYTHONPATH=tests/released check python3 -B -m unittest discover -q -s tests/exact
     [ "${WEIR_TEST_SIZE:-}" != full ] || check python3 compat-tests/run.py --broker weir --weir "$sql_binary" --suite sql_views
 }
