@@ -39,6 +39,9 @@ pub(super) struct ScanArgs {
     /// Allow a full scan of a large table if no index applies
     #[arg(long)]
     scan: bool,
+    /// Leave out the rows that cannot be decoded, instead of failing
+    #[arg(long)]
+    skip_invalid: bool,
     /// Print only the number of rows
     #[arg(long, conflicts_with = "order")]
     count: bool,
@@ -148,7 +151,12 @@ impl ScanArgs {
         let given = given.into_iter().filter(|(_, value)| !value.is_empty());
         params.extend(given.map(|(name, value)| format!("{name}={}", url_encode(value))));
         params.extend(self.reading.query_param());
-        let flags = [("scan", self.scan), ("count", self.count), ("explain", self.explain)];
+        let flags = [
+            ("scan", self.scan),
+            ("skip_invalid", self.skip_invalid),
+            ("count", self.count),
+            ("explain", self.explain),
+        ];
         params.extend(
             flags
                 .into_iter()
@@ -163,7 +171,7 @@ impl ScanArgs {
         let mut body = self.reading.body_fields();
         body["find"] = json!({
             "prefix": self.prefix, "where": condition, "order": self.order, "after": after, "limit": left.min(PAGE_ROWS),
-            "scan": self.scan,
+            "scan": self.scan, "skip_invalid": self.skip_invalid,
         });
         body.to_string()
     }

@@ -46,6 +46,13 @@ pub(super) fn read(service: Arc<TableService>, caller: Caller, table: String, mu
     let chunks = stream::try_unfold(start, async |(scan, next)| match scan.advance(next).await {
         Ok(chunk) => Ok(chunk.map(|(records, next)| (records, (scan, next)))),
         Err(error) if error.status == 403 => Err(Fault::Denied.because(error.field("message"))),
+        // The service's message would advise an option that SQL lacks.
+        Err(error) if error.field("error") == "decode" => Err(Fault::Data.because(format!(
+            "cannot decode row '{}' of {}: {}; rewrite or delete the row",
+            error.field("key"),
+            scan.table,
+            error.field("reason")
+        ))),
         Err(error) if error.reason() == COLUMNS_CHANGED => {
             tokio::time::sleep(RESTART_BACKOFF).await;
             Err(Fault::Changed.because(COLUMNS_CHANGED))

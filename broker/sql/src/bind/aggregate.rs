@@ -160,7 +160,10 @@ impl Binder<'_> {
             }
             _ => {
                 let signatures: Vec<_> = overloads.iter().map(|aggregate| aggregate.signature).collect();
-                let (resolved, operands) = self.resolve_overload(name, &signatures, arguments)?;
+                // If no overload takes text, the cause is why the column is text.
+                let cause = self.has_instants(&arguments, false).err();
+                let resolved = self.resolve_overload(name, &signatures, arguments);
+                let (resolved, operands) = resolved.map_err(|error| cause.unwrap_or(error))?;
                 return Ok((
                     resolved.returns,
                     AggregateImpl::Rowwise(overloads[resolved.index]),

@@ -85,7 +85,7 @@ impl Column {
             RecordPart::Field(_, FieldType::Inferred(Kind::Text)) => TextOrder::Strings,
             RecordPart::Field(_, FieldType::Inferred(Kind::Time)) => TextOrder::Instants,
             RecordPart::Field(_, FieldType::Inferred(Kind::Mixed)) => TextOrder::Mixed(format!(
-                "column \"{name}\" has values of several types, and so no order: cast it, as in \"{name}\"::numeric, or declare its \
+                "column \"{name}\" has values of several types: cast it, as in \"{name}\"::numeric, or declare its \
                  type with `weir kv columns`"
             )),
             _ => TextOrder::Bytes,

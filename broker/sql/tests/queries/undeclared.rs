@@ -46,6 +46,7 @@ async fn mixed_types_have_no_order() {
     let ages = ["31", "100", "7", r#""44""#];
     let queries = [
         "select max(a) from t",
+        "select sum(a) from t",
         "select min(coalesce(a, '0')) from t",
         "select a from t order by a limit 1",
         "select key from t where a > '50'",
