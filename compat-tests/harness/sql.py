@@ -38,7 +38,7 @@ ANSWERS = {
 
 # psql's commands, with a part of what each prints, and those that find nothing.
 LISTINGS = {
-    r"\d": "users", r"\d+": "users", r"\d+ users": "score|numeric||||plain", r"\d shop*": "timestamp with time zone", r"\dt+": "users",
+    r"\d": "users", r"\d+": "users", r"\d+ users": "score|numeric||||main", r"\d shop*": "timestamp with time zone", r"\dt+": "users",
     r"\dtS": "pg_class", r"\d pg_class": "relname|name", r"\l": "weir|weir|UTF8", r"\l+": "pg_default", r"\dn": "public", r"\dn+": "public",
     r"\du": "ANONYMOUS", r"\dp": "users", r"\db": "pg_default", r"\dT int8": "bigint", r"\df chr": "chr|text|integer|func", r"\da sum": "numeric",
     r"\dconfig time*": "TimeZone|UTC",
