@@ -16,7 +16,7 @@ mod stall;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use node::metadata::image::{Image, ResourceType, Topic};
@@ -69,6 +69,8 @@ struct View {
     readable_until_ms: Vec<AtomicU64>,
     /// The last known end offset of each source partition. Refreshed only while the view is paused or stopped.
     source_ends: Mutex<BTreeMap<i32, i64>>,
+    /// Whether this broker has read the registry for the view, and so knows the schemas that existed at its creation.
+    has_read_registry: AtomicBool,
     column_updates: columns::ColumnUpdates,
 }
 
@@ -182,6 +184,7 @@ impl View {
             mapper: Mapper::from_spec(spec, keys, partitions as i32).map_err(|it| it.to_string())?,
             readable_until_ms: (0..partitions).map(|_| AtomicU64::new(0)).collect(),
             source_ends: Mutex::default(),
+            has_read_registry: AtomicBool::new(false),
             column_updates: Arc::default(),
         })
     }

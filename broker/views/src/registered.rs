@@ -3,6 +3,7 @@
 //! Invariant: a schema counts as unknown only after the registry was read later than the record.
 
 use std::cell::Cell;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use schemas::registry::{State, ValueError, Values};
@@ -69,7 +70,11 @@ impl<'a> SchemaReader<'a> {
         let registry = self.views.context.registry.get();
         let registry =
             registry.ok_or_else(|| DecodeError::Unavailable("the schema registry is starting".to_owned()))?;
+        let must_refresh = must_refresh || !self.view.has_read_registry.load(Ordering::Acquire);
         let (state, parsed) = registry.snapshot(must_refresh).map_err(DecodeError::Unavailable)?;
+        if must_refresh {
+            self.view.has_read_registry.store(true, Ordering::Release);
+        }
         let (definition, mut values) = (self.view.mapper.definition(), Values::new(&state, parsed, bytes.len()));
         let is_key = record.key.is_some_and(|key| std::ptr::eq(key, bytes));
         Ok(match definition.version {
