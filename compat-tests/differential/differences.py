@@ -152,6 +152,8 @@ ACCEPTED: list[Accepted] = [
              "a member has a task until it has revoked it (KAFKA-21182)", kafka=ABSENT, name="tasks pending revocation"),
     Accepted(FIXED, "streams.other_topology", "StreamsGroupHeartbeat", "ErrorCode",
              "another topology at the same epoch (KAFKA-21370)", kafka=42, weir=131),
+    Accepted(FIXED, "limits.topology_description", "StreamsGroupTopologyDescriptionUpdate", "ErrorCode",
+             "a description for another topology epoch (KAFKA-21370)", kafka=42, weir=131, sometimes=True),
     *[Accepted(FIXED, "share_record.odd_limits", "ShareFetch", field, "a negative `MaxRecords` is invalid", kafka, weir, name=name)
       for field, name, kafka, weir in (("ErrorCode", "", 0, 42), ("AcquisitionLockTimeoutMs", "lock timeout", 30000, 0))],
     *[Accepted(FIXED, "topic_config.operation", "IncrementalAlterConfigs", f"Responses[].{field}", "an unknown operation is invalid", kafka, weir)
