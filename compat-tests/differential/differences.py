@@ -272,6 +272,8 @@ ACCEPTED: list[Accepted] = [
              "a single broker has no inter-broker listener"),
     Accepted("Cluster", "elect_leaders.all", "ElectLeaders", "ReplicaElectionResults[].*",
              "Weir sorts topics by name; Kafka uses hash table order", sometimes=True),
+    Accepted("Cluster", "*", "DescribeLogDirs", "Results[].UnknownTags", "Weir adds its health findings, such as a limit that was reached",
+             kafka=ABSENT, sometimes=True, name="tagged field"),
     Accepted("Cluster", "log_dirs.all", "DescribeLogDirs", "Results[].Topics[].Partitions[].PartitionSize",
              "Weir writes group metadata less often", sometimes=True),
     Accepted("Produce", "*", "Produce", "Responses[].PartitionResponses[].ErrorMessage", SAYS_WHY,
