@@ -33,8 +33,8 @@ use parking_lot::Mutex;
 use storage::journal::GroupId;
 
 use crate::rpc::{PartResponse, Request, Response, Transaction, unexpected_response};
-use crate::store::Blob;
 use crate::runtime::Task;
+use crate::store::Blob;
 use crate::table::{Cluster, DECISION_LOG_PARTITION, Participant};
 use crate::write::PartitionGate;
 
