@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, RecursiveRwLock, RecursiveRwLockReadGuard};
 
 use super::error::{Corruption, LogError, io_error};
 use super::reader::LogPosition;
@@ -57,7 +57,7 @@ pub struct LogFiles {
     pub dir: PathBuf,
     /// Set once the path may belong to another log, as after topic deletion. Read-locked while directory entries are
     /// changed.
-    is_released: Arc<RwLock<bool>>,
+    is_released: Arc<RecursiveRwLock<bool>>,
     /// Paths of `.deleted` files that await removal.
     pending_deletes: Arc<Mutex<BTreeSet<PathBuf>>>,
 }
@@ -80,14 +80,14 @@ impl LogFiles {
     }
 
     /// Returns a guard that blocks [`Self::let_go`], or `None` if the directory was already released.
-    pub fn hold(&self) -> Option<RwLockReadGuard<'_, bool>> {
+    pub fn hold(&self) -> Option<RecursiveRwLockReadGuard<'_, bool>> {
         Some(self.is_released.read()).filter(|is_released| !**is_released)
     }
 
     /// Whether [`Self::let_go`] was called. A read that began earlier then finds no files, or those of another log.
     pub(super) fn is_released(&self) -> bool {
         // Recursive, because the caller may have a guard from `hold` while `let_go` waits.
-        *self.is_released.read_recursive()
+        *self.is_released.read()
     }
 
     /// The file of a segment (or snapshot) with this offset in its name.
