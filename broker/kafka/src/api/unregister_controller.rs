@@ -15,9 +15,6 @@ use super::{Context, reply};
 use crate::controller::decide::ApiError;
 use crate::error_fields::ErrorFields;
 
-/// Kafka's CONTROLLER_ID_NOT_REGISTERED, which the codec lacks.
-const NOT_REGISTERED: ResponseError = ResponseError::Unknown(136);
-
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     // The messages of both APIs have the same layout.
     let body: UnregisterBrokerRequest = or_close!(request.decode());
@@ -48,7 +45,7 @@ fn check_can_unregister(context: &Context, node_id: i32) -> Result<(), ApiError>
         ))
     } else if image.broker(node_id).is_none() || image.roles(node_id) == Roles::Broker {
         let message = format!("Controller ID {node_id} is not currently registered.");
-        Err(ApiError::new(NOT_REGISTERED, message))
+        Err(ApiError::new(ResponseError::ControllerIdNotRegistered, message))
     } else if image.roles(node_id) == Roles::Combined {
         let message = format!("Node {node_id} is also a broker: unregister the broker instead.");
         Err(ApiError::invalid_request(message))

@@ -1,7 +1,7 @@
 //! The schema check accepts what the codec encodes, for each API and version that the broker serves.
 
 use bytes::{Bytes, BytesMut};
-use kafka_protocol::messages::{self, ApiKey};
+use kafka_protocol::messages;
 use kafka_protocol::protocol::Request;
 
 use super::APIS;
@@ -49,9 +49,10 @@ fn accepts_every_request_that_the_codec_encodes() {
         ShareGroupDescribeRequest ShareFetchRequest ShareAcknowledgeRequest AddRaftVoterRequest RemoveRaftVoterRequest
         UpdateRaftVoterRequest InitializeShareGroupStateRequest ReadShareGroupStateRequest WriteShareGroupStateRequest
         DeleteShareGroupStateRequest ReadShareGroupStateSummaryRequest DescribeShareGroupOffsetsRequest
-        AlterShareGroupOffsetsRequest DeleteShareGroupOffsetsRequest
+        AlterShareGroupOffsetsRequest DeleteShareGroupOffsetsRequest StreamsGroupHeartbeatRequest
+        StreamsGroupDescribeRequest StreamsGroupTopologyDescriptionUpdateRequest UnregisterControllerRequest
     };
-    for api in APIS.iter().filter(|api| ApiKey::try_from(api.key).is_ok()) {
+    for api in &APIS {
         assert!(checked.contains(&api.key), "{} is not checked", api.name);
     }
 }

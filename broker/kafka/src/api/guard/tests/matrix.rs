@@ -294,6 +294,7 @@ async fn groups(m: &mut Matrix<'_>) {
     .await;
     let topic = message!(offset_commit_request::OffsetCommitRequestTopic {
         name: name("t"),
+        topic_id: id_of(m.node, "t"),
         partitions: vec![Default::default()]
     });
     m.check(&[READ_GROUP, READ_TOPIC], |_| {
@@ -453,6 +454,7 @@ async fn transactions(m: &mut Matrix<'_>) {
     .await;
     let topic = message!(txn_offset_commit_request::TxnOffsetCommitRequestTopic {
         name: name("t"),
+        topic_id: id_of(m.node, "t"),
         partitions: vec![Default::default()]
     });
     let commit = message!(TxnOffsetCommitRequest {
@@ -647,6 +649,7 @@ async fn creation_and_deletion(m: &mut Matrix<'_>) {
     use offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics};
     let topic = message!(OffsetFetchRequestTopics {
         name: name("t"),
+        topic_id: id_of(m.node, "t"),
         partition_indexes: vec![0]
     });
     let asked = message!(OffsetFetchRequestGroup {
