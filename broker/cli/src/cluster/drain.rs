@@ -90,7 +90,8 @@ impl Report for DrainReport {
         if self.was_voter {
             let verb = if self.is_planned { "would move" } else { "moves" };
             page.line(Cell::plain(format!(
-                "the metadata vote of node {id} {verb} to another node, if one can take it: see `weir cluster status`"
+                "the metadata vote of node {id} {verb} to another node, if one can take it without crowding a rack, or else after \
+                 node {id} has stopped: see `weir cluster status`"
             )));
         }
         if !self.without_tie_breaker.is_empty() {
@@ -194,7 +195,7 @@ fn topics_after_reassignment(mut topics: Vec<Topic>, leaving: &BTreeMap<TopicPar
     topics
 }
 
-/// Cordons or uncordons a node. A cordoned node gets no new replicas and is kept out of the metadata quorum.
+/// Cordons or uncordons a node. A cordoned node gets no new replicas and gives up its metadata vote if the racks allow it.
 async fn set_cordoned(cluster: &Cluster, node: i32, is_cordoned: bool) -> Result<(), ClientError> {
     let change = match is_cordoned {
         true => ConfigChange::Set(CORDONED.to_owned(), "*".to_owned()),
@@ -219,7 +220,7 @@ pub(super) async fn uncordoned_nodes(cluster: &Cluster, nodes: Vec<Node>) -> Res
     Ok(eligible)
 }
 
-/// The rack of `node`, if a drain would empty it, and concentrate its replicas and its vote in too few other racks. `eligible` are
+/// The rack of `node`, if a drain would empty it, and leave the cluster with too few other racks. `eligible` are
 /// the nodes that are not drained.
 fn emptied_rack(node: i32, eligible: &[Node]) -> Option<&str> {
     let rack = eligible.iter().find(|it| it.id == node)?.rack.as_deref()?;
@@ -289,8 +290,8 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
         && let Some(rack) = emptied_rack(args.node, &uncordoned_nodes(&cluster, nodes.clone()).await?)
     {
         bail!(
-            "node {} is the last in rack {rack}: its replicas and its metadata vote would move to the other racks, and the loss of \
-             one of those would then stop the cluster\n  add a node in another rack first, or pass --allow-fewer-racks",
+            "node {} is the last in rack {rack}: without it, the loss of one of the other racks would stop the \
+             cluster\n  add a node in another rack first, or pass --allow-fewer-racks",
             args.node
         );
     }

@@ -39,7 +39,12 @@ fn draining_the_last_node_of_a_rack_needs_a_flag_and_reports_its_vote() {
     let mut nodes = Nodes::new();
     let list = nodes.voters(&[1, 2, 3]);
     for (id, rack) in [(1, "a"), (2, "b"), (3, "c"), (4, "a")] {
-        nodes.add(id, "broker,controller", &[&list, &format!("broker.rack={rack}")]);
+        let rack = format!("broker.rack={rack}");
+        nodes.add(
+            id,
+            "broker,controller",
+            &[&list, &rack, "broker.session.timeout.ms=3000"],
+        );
     }
     nodes.await_ready();
     nodes.await_voters(1, &[1, 2, 3]);
@@ -49,5 +54,8 @@ fn draining_the_last_node_of_a_rack_needs_a_flag_and_reports_its_vote() {
     });
     let report = nodes.retry(1, &["cluster", "drain", "3", "--allow-fewer-racks"]);
     assert!(report.contains("the metadata vote of node 3 moves"), "{report}");
+    // Node 4 shares a rack with node 1, so it gets the vote only after node 3 is gone.
+    nodes.await_voters(1, &[1, 2, 3]);
+    nodes.kill(3);
     nodes.await_voters(1, &[1, 2, 4]);
 }

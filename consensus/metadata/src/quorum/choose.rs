@@ -4,7 +4,8 @@
 //!
 //! - A change never reduces the number of further failures that the quorum tolerates, except that a smaller quorum has the tolerance of
 //!   its size.
-//! - A quorum that survives the loss of any rack keeps that property, unless the operator's list, cordon or roles prevent it.
+//! - A quorum that survives the loss of any rack keeps that property, unless the operator's list or roles prevent it.
+//! - A cordon never moves a vote to a rack that then has more votes than the rack it left had.
 //! - A voter loses its vote only to a better candidate, so repeated choices reach a fixed point.
 
 use std::collections::BTreeMap;
@@ -130,7 +131,23 @@ fn best_voters<'a>(candidates: &[Candidate<'a>], count: usize) -> Vec<Candidate<
         };
         chosen.push(left.swap_remove(next));
     }
+    for voter in left {
+        if voter.is_voter && voter.preference == VoterPreference::Cordoned && voter.health != Health::Down {
+            keep_vote_in_rack(&mut chosen, voter);
+        }
+    }
     chosen
+}
+
+/// Returns its vote to a `cordoned` voter if a new voter would concentrate the votes in another rack.
+fn keep_vote_in_rack<'a>(chosen: &mut [Candidate<'a>], cordoned: Candidate<'a>) {
+    let votes_in = |rack| chosen.iter().filter(|it| it.rack == rack).count();
+    let new_voters = (0..chosen.len()).filter(|index| !chosen[*index].is_voter);
+    if let Some(index) = new_voters.max_by_key(|index| votes_in(chosen[*index].rack))
+        && votes_in(chosen[index].rack) > votes_in(cordoned.rack) + 1
+    {
+        chosen[index] = cordoned;
+    }
 }
 
 fn is_safe_resize(current: &[Candidate<'_>], next: &[Candidate<'_>]) -> bool {

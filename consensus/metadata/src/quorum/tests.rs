@@ -57,6 +57,16 @@ impl Cluster {
         assert_eq!(declaration.records(&self.image, node), []);
     }
 
+    fn cordon(&mut self, node: i32) {
+        let all = "*".to_owned();
+        self.apply(&[Record::config(
+            ResourceType::Broker,
+            &node.to_string(),
+            CORDONED,
+            Some(&all),
+        )]);
+    }
+
     fn decommission(&mut self, node: i32) -> GivenUp {
         let decision = give_up(&self.image, node);
         self.apply(&decision.records);
@@ -104,14 +114,29 @@ fn quorum_does_not_wait_for_added_voter_that_is_drained() {
     assert_eq!(cluster.change(4, true), Ok(()));
     let has_enough = |cluster: &Cluster| Quorum::of(&cluster.image).unwrap().has_enough(&cluster.voters);
     assert!(!has_enough(&cluster));
-    cluster.apply(&[Record::config(
-        ResourceType::Broker,
-        "4",
-        CORDONED,
-        Some(&"*".to_owned()),
-    )]);
+    cluster.cordon(4);
     assert_eq!(cluster.next(), [1, 2, 3]);
     assert!(has_enough(&cluster));
+}
+
+#[test]
+fn cordon_does_not_move_a_vote_into_a_rack_that_has_one() {
+    for list in [&[1, 2, 3][..], &[1, 2, 3, 4]] {
+        let mut cluster = Cluster::new("abca", list);
+        assert_eq!(cluster.next(), [1, 2, 3]);
+        cluster.cordon(3);
+        assert_eq!(cluster.next(), [1, 2, 3]);
+        cluster.unhealthy.insert(3, Health::Lagging);
+        assert_eq!(cluster.next(), [1, 2, 3]);
+        cluster.unhealthy.insert(3, Health::Down);
+        assert_eq!(cluster.next(), [1, 2, 4]);
+    }
+    for (racks, expected) in [("abcac", [1, 2, 5]), ("abcad", [1, 2, 5]), ("aaaa", [1, 2, 4])] {
+        let mut cluster = Cluster::new(racks, &[1, 2, 3]);
+        cluster.next();
+        cluster.cordon(3);
+        assert_eq!(cluster.next(), expected, "{racks}");
+    }
 }
 
 #[test]

@@ -63,6 +63,10 @@ fn members(cluster: &Cluster) -> Vec<u64> {
     voters(cluster).iter().map(|it| it.member).collect()
 }
 
+fn has_cordoned_voter(cluster: &Cluster) -> bool {
+    cluster.iter().any(|it| it.is_voter && it.preference == Cordoned)
+}
+
 /// The cluster after one change. `turn` selects the next leader.
 fn step(cluster: &Cluster, size: QuorumSize, turn: usize) -> Cluster {
     let next = choose(cluster, size);
@@ -113,6 +117,12 @@ proptest! {
     }
 
     #[test]
+    fn cordons_preserve_rack_fault_tolerance(cluster in clusters(&[Unlisted, Unlisted, Cordoned], &[InSync])) {
+        let size = QuorumSize::Exact(voters(&cluster).len());
+        prop_assert!(!survives_rack_loss(&voters(&cluster)) || survives_rack_loss(&voters(&step(&cluster, size, 0))));
+    }
+
+    #[test]
     fn voter_choice_converges_under_any_leader(cluster in any_cluster(), size in sizes()) {
         let cluster = converged(&cluster, size);
         for turn in 0..5 {
@@ -127,15 +137,16 @@ proptest! {
         let before = members(&cluster);
         let restarted = restarted % cluster.len();
         cluster[restarted].health = cluster[restarted].health.max(Lagging);
-        // A resize that is still outstanding may go ahead.
-        prop_assert!(before.len() != size.count() || choose(&cluster, size) == before);
+        // A resize or a cordon that is still outstanding may go ahead.
+        prop_assert!(before.len() != size.count() || has_cordoned_voter(&cluster) || choose(&cluster, size) == before);
     }
 
     #[test]
     fn listed_nodes_are_preferred_as_voters(cluster in any_cluster(), size in sizes()) {
         let cluster = converged(&cluster, size);
         let is_waiting = cluster.iter().any(|it| !it.is_voter && it.preference == Listed && it.health == InSync);
-        prop_assert!(!is_waiting || voters(&cluster).iter().all(|it| it.preference == Listed && it.health != Down));
+        let are_listed = voters(&cluster).iter().all(|it| it.preference == Listed && it.health != Down);
+        prop_assert!(!is_waiting || are_listed || has_cordoned_voter(&cluster));
     }
 
     #[test]
