@@ -55,6 +55,8 @@ pub struct Checkpoint {
     /// Set after a resume: records with these unknown schemas are skipped until the view has caught up.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) accepted_schemas: Vec<i32>,
+    /// Whether `"on_error":"skip"` is known to be a choice. Stored views without this field may have it as a default.
+    pub(crate) may_skip: bool,
     /// The latest truncate that names no table.
     #[serde(skip_serializing_if = "Option::is_none")]
     truncation: Option<Origin>,
@@ -128,6 +130,7 @@ impl Checkpoint {
             version: VERSION,
             positions: vec![Position::EARLIEST; source_partitions],
             started_ms: now_ms,
+            may_skip: true,
             ..Checkpoint::default()
         }
     }

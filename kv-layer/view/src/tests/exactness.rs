@@ -30,6 +30,22 @@ fn a_number_in_text_stops_a_sum_unless_its_type_is_declared() {
 }
 
 #[test]
+fn a_stored_default_of_skip_needs_one_confirmation() {
+    let mut sums = view(r#""sum":["n"],"on_error":"skip""#);
+    let stored = crate::ViewRecord {
+        key: crate::CHECKPOINT_KEY,
+        value: None,
+        header: Some(br#"{"version":1,"positions":[[0,-1]]}"#),
+    };
+    sums.state.apply(stored, 0).unwrap();
+    let records = [r#"={"n":1}"#, "=oops", r#"={"n":2}"#, "=oops", r#"={"n":4}"#];
+    assert_eq!(sums.feed(&records), [r#"all={"count":1,"sum_n":1}"#]);
+    assert!(stop_reason(&sums).contains("when --on-error skip was the default"));
+    assert_eq!(resume(&mut sums), [r#"all={"count":3,"sum_n":7}"#]);
+    assert_eq!(sums.checkpoint().skipped, 2);
+}
+
+#[test]
 fn a_condition_that_depends_on_a_value_of_the_wrong_type_stops_the_view() {
     for (condition, columns, row, rows) in [
         ("n > 5", "", r#"{"n":"1000"}"#, None),

@@ -337,13 +337,14 @@ impl Writer {
             return output.apply(partition, change, row, &mut self.draft);
         };
         let (definition, offset) = (mapper.definition(), change.offset);
-        if let Some(cause) = problem.stop_cause(definition.on_error)
+        if let Some(cause) = problem.stop_cause(definition.on_error, self.draft.may_skip)
             && !self.draft.accepted_records.contains(&(partition, offset))
         {
             let reason = format!("{}-{partition} at offset {offset}: {cause}", definition.source);
             self.stop(reason, Some((partition, offset)));
             return Ok(());
         }
+        self.draft.may_skip |= !matches!(problem, Problem::Incompatible(_));
         // If every partition gets the change, only the first counts it.
         let is_broadcast = mapper.spec().retracts() || (row.is_none() && change.kind != ChangeKind::InvalidRow);
         match &problem {

@@ -70,10 +70,15 @@ impl Problem {
     }
 
     /// The cause to report, if the view must stop.
-    pub(super) fn stop_cause(&self, on_error: OnError) -> Option<String> {
+    pub(super) fn stop_cause(&self, on_error: OnError, may_skip: bool) -> Option<String> {
         match (self, on_error) {
             (Problem::Incompatible(reason), _) => Some(reason.clone()),
-            (_, OnError::Skip) => None,
+            (_, OnError::Skip) if may_skip => None,
+            (_, OnError::Skip) => Some(format!(
+                "{}; this view was created when --on-error skip was the default: a resume confirms that it skips such records \
+                 from now on, and a recreated view stops at each",
+                self.reason()
+            )),
             (Problem::Invalid(reason), OnError::Stop) => Some(format!("invalid record: {reason}")),
             (_, OnError::Stop) => Some(self.reason().to_owned()),
         }
