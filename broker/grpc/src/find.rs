@@ -23,6 +23,7 @@ fn parse_search(query: &Query, extra: &[(&str, &str)]) -> Result<Search> {
         ("where", &*query.r#where),
         ("key", &query.key_fields),
         ("scan", flag_param(query.scan)),
+        ("skip_invalid", flag_param(query.skip_invalid)),
     ];
     let params = common
         .into_iter()
@@ -69,6 +70,7 @@ pub(crate) fn decode_watch(watch: WatchRequest) -> Result<Decoded> {
     let mut params = vec![("where", query.r#where.as_bytes()), ("prefix", &query.prefix[..])];
     params.extend(query.args.iter().map(|arg| ("arg", arg.as_bytes())));
     params.extend((!query.key_fields.is_empty()).then_some(("key", query.key_fields.as_bytes())));
+    params.extend(query.skip_invalid.then_some(("skip_invalid", &b""[..])));
     match &watch.start {
         Some(Start::Current(true)) => params.push(("current", &[])),
         Some(Start::After(cursor)) => params.push(("from", cursor.as_bytes())),

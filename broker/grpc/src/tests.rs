@@ -294,6 +294,16 @@ proptest! {
     }
 
     #[test]
+    fn error_event_fails_a_watch_with_a_status_that_is_not_retried(key in "[a-z]{1,8}") {
+        let error = model::Error::Decode { key: key.clone(), reason: "revision 0:1: cut off".into() };
+        let text = table_api::Chunk(vec![table_api::Item::Error(error.into())]).into_events();
+        let status = Lines::encode(table_api::Chunk::from_json(&text, true)).1.unwrap_err();
+        prop_assert_eq!(status.code(), Code::FailedPrecondition);
+        let cause = format!("row '{key}': revision 0:1: cut off");
+        prop_assert!(status.message().contains(&cause));
+    }
+
+    #[test]
     fn decodes_watch_events_at_any_chunk_size(size in 1..300_usize) {
         let text = "event: place\nid: 0000-0-0\ndata:{}\n\n\
             event: put\nid: 0000-1-0\ndata: {\"key\":\"é\",\"revision\":\"0:1\",\"value\":\"AP8=\"}\n\n\

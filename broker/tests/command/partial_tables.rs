@@ -127,6 +127,33 @@ fn check_by_key(broker: &Weir, round: u32) {
     check_all(5);
 }
 
+#[test]
+fn gathered_or_forwarded_watch_fails_at_a_row_that_its_condition_cannot_decode() {
+    let brokers = cluster(3);
+    for (table, partitions) in [("gathered", "3"), ("forwarded", "1")] {
+        let create = ["kv", "create", table, "-p", partitions, "-r", "1", "--if-not-exists"];
+        eventually(|| match brokers[0].cli(&create) {
+            output if output.code == Some(0) => Ok(()),
+            output => Err(output.err),
+        });
+        let put = retry_http(&brokers[0], &format!("PUT /kv/{table}/stray"), r#"{"n":1}"#);
+        assert_eq!(put.status, 200, "{}", put.body);
+        for broker in &brokers {
+            eventually(|| {
+                let mut watch = broker.connect();
+                let request = format!("GET /kv/{table}?watch&current&key=shop,id&where=n%3D1");
+                write!(watch, "{request} HTTP/1.0\r\nHost: localhost\r\n\r\n").unwrap();
+                let events = std::io::read_to_string(watch).map_err(|error| error.to_string())?;
+                assert!(!events.contains("event: delete"), "{events}");
+                match events.split_once("event: error\ndata: ") {
+                    Some((_, error)) if error.contains("row 'stray': revision ") => Ok(()),
+                    _ => Err(events),
+                }
+            });
+        }
+    }
+}
+
 /// Creates the topic `t` with three replicas, then turns it into a table with a unique index.
 fn create(broker: &Weir, partitions: &str) {
     let create = ["topic", "create", "t", "--if-not-exists", "-p", partitions, "-r", "3"];

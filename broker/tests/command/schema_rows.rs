@@ -95,6 +95,32 @@ fn added_field_has_its_default_in_reads_queries_and_indexes() {
 }
 
 #[test]
+fn watch_fails_at_an_undecodable_value_until_it_is_skipped_or_overwritten() {
+    let weir = start("n");
+    register_avro(&weir, &[&json!({"name": "n", "type": "int"})]);
+    produce(&weir, "a", b"\x02");
+    produce(&weir, "b", b"\x80");
+    produce(&weir, "c", b"\x06");
+    let watch = |more: &[&str]| weir.cli(&[&["kv", "watch", "t", "--current"][..], more].concat());
+    let kinds = |out: &str| Vec::from_iter(out.lines().map(|line| line.split('\t').next().unwrap().to_owned()));
+
+    let failed = watch(&["-n", "3"]);
+    assert_eq!(kinds(&failed.out), ["put"]);
+    assert!(
+        failed.code == Some(1) && failed.err.contains("row 'b': revision 0:1: "),
+        "{}",
+        failed.err
+    );
+    assert_eq!(
+        kinds(&watch(&["-n", "3", "--skip-invalid"]).out),
+        ["put", "delete", "put"]
+    );
+
+    produce(&weir, "b", b"\x04");
+    assert_eq!(kinds(&watch(&["-n", "3"]).out), ["put"; 3]);
+}
+
+#[test]
 fn every_update_keeps_the_branch_of_a_union() {
     let weir = start("n");
     let fields = [

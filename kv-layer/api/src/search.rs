@@ -62,11 +62,7 @@ impl Search {
         for (name, value) in &params {
             let invalid = |expected: &str| Error::invalid(format!("'{name}' must be {expected}, not '{value}'"));
             let repeated = || Error::invalid(format!("'{name}' is given twice: separate its fields with commas"));
-            let is_set = || match value.as_str() {
-                "" | "true" | "1" => Ok(true),
-                "false" | "0" => Ok(false),
-                _ => Err(invalid("true or false")),
-            };
+            let is_set = || parse_flag(name, value);
             match name.as_str() {
                 "where" => condition = value,
                 "arg" => arguments.push(parse_argument(value)?),
@@ -251,6 +247,14 @@ pub(crate) fn parse_argument(text: &str) -> Result<String> {
         false => Err(Error::invalid(format!(
             "'arg' must be JSON, such as \"Oslo\" or 18, not {text}"
         ))),
+    }
+}
+
+pub(crate) fn parse_flag(name: &str, value: &str) -> Result<bool> {
+    match value {
+        "" | "true" | "1" => Ok(true),
+        "false" | "0" => Ok(false),
+        _ => Err(Error::invalid(format!("'{name}' must be true or false, not '{value}'"))),
     }
 }
 

@@ -35,12 +35,26 @@ impl Chunk {
         sizes.sum::<usize>() + 40 * self.0.len()
     }
 
+    /// Encodes rows as JSON lines.
     pub fn into_json(self) -> Vec<u8> {
+        self.encode(false)
+    }
+
+    /// Encodes the items of a watch as server-sent events.
+    pub fn into_events(self) -> Vec<u8> {
+        self.encode(true)
+    }
+
+    fn encode(self, is_watch: bool) -> Vec<u8> {
         let mut text = Vec::new();
         for item in self.0 {
             match item {
                 Item::Row(row, values) => write_line(&mut text, &row, values),
                 Item::Event(event) => write_event(&mut text, event),
+                // It has no id, so a client that reconnects does not pass the row.
+                Item::Error(error) if is_watch => {
+                    _ = writeln!(text, "event: error\ndata: {}", Value::Object(error.fields));
+                }
                 Item::Error(error) => _ = write!(text, "{}", Value::Object(error.fields)),
             }
             text.push(b'\n');

@@ -2,7 +2,7 @@
 
 use model::{Condition, Error, From, KeyFields, Result};
 
-use crate::search::parse_argument;
+use crate::search::{parse_argument, parse_flag};
 use crate::{Params, text};
 
 #[derive(Debug, Clone)]
@@ -14,6 +14,8 @@ pub struct Watch {
     /// A row that does not match is reported as deleted.
     pub condition: Condition,
     pub in_key: KeyFields,
+    /// Whether a row that cannot be decoded is reported as deleted, instead of ending the watch.
+    pub skip_invalid: bool,
     /// The original parameters, kept for forwarding the watch.
     pub(crate) params: Params,
 }
@@ -41,7 +43,7 @@ impl Watch {
     /// A later parameter overrides an earlier one.
     pub fn parse(params: Params) -> Result<Self> {
         let (mut from, mut group, mut prefix, mut in_key) = (From::Now, None, Vec::new(), KeyFields::default());
-        let (mut condition, mut arguments) = (String::new(), Vec::new());
+        let (mut condition, mut arguments, mut skip_invalid) = (String::new(), Vec::new(), false);
         for (name, value) in params.iter().cloned() {
             match name.as_str() {
                 "watch" => {}
@@ -54,13 +56,14 @@ impl Watch {
                         .map(From::Revision)
                         .or_else(|_| position.parse().map(From::Place))?;
                 }
+                "skip_invalid" => skip_invalid = parse_flag(&name, &text(value)?)?,
                 "group" => group = Some(text(value)?),
                 "where" => condition = text(value)?,
                 "arg" => arguments.push(parse_argument(&text(value)?)?),
                 "key" => in_key = text(value)?.parse()?,
                 _ => {
                     return Err(Error::invalid(format!(
-                        "unknown parameter '{name}'; a watch accepts where, arg, key, prefix, group, current and from"
+                        "unknown parameter '{name}'; a watch accepts where, arg, key, prefix, group, current, from and skip_invalid"
                     )));
                 }
             }
@@ -72,6 +75,7 @@ impl Watch {
             prefix,
             condition,
             in_key,
+            skip_invalid,
             params,
         })
     }

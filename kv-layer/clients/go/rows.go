@@ -39,6 +39,8 @@ type Query struct {
 	Prefix string
 	// Scan allows reading all rows of a large table.
 	Scan bool
+	// SkipInvalid leaves out rows that cannot be decoded, instead of failing. A watch reports them as deleted.
+	SkipInvalid bool
 
 	// The rest is for Find alone. Order is such as "age desc,name"; without one it is that of the keys.
 	Order string
@@ -51,7 +53,7 @@ type Query struct {
 }
 
 func (q Query) message(table string) (*kvpb.Query, error) {
-	query := &kvpb.Query{Table: table, Where: q.Where, Prefix: []byte(q.Prefix), Scan: q.Scan}
+	query := &kvpb.Query{Table: table, Where: q.Where, Prefix: []byte(q.Prefix), Scan: q.Scan, SkipInvalid: q.SkipInvalid}
 	for _, arg := range q.Args {
 		text, err := json.Marshal(arg)
 		if err != nil {

@@ -124,14 +124,19 @@ pub struct WatchEvent {
 }
 
 impl WatchEvent {
-    /// Parses the lines of one event.
+    /// Parses the lines of one event. An `error` event gives the error that ended the watch.
     pub fn parse(event: &[u8]) -> Result<Self> {
         let field = |name: &[u8]| {
             let mut lines = event.split(|byte| *byte == b'\n');
             lines.find_map(|line| line.strip_prefix(name)).unwrap_or_default()
         };
+        let name = field(b"event: ");
+        if name == b"error" {
+            let error = Error::from_json(&serde_json::from_slice(field(b"data: ")).map_err(malformed_response)?);
+            return Err(error.unwrap_or_else(|| malformed_response("unknown error")));
+        }
         let place = str::from_utf8(field(b"id: ")).map_err(malformed_response)?.parse()?;
-        let (change, values) = match field(b"event: ") {
+        let (change, values) = match name {
             b"put" => {
                 let row = JsonRow::parse(field(b"data: "))?;
                 (Some(Change::Put(row.row()?)), row.values())
@@ -141,7 +146,7 @@ impl WatchEvent {
                 let ((key, revision), expired) = (row.key_and_revision()?, row.expired);
                 (Some(Change::Delete { key, revision, expired }), Values::default())
             }
-            name => ((name == b"restart").then_some(Change::Restart), Values::default()),
+            _ => ((name == b"restart").then_some(Change::Restart), Values::default()),
         };
         Ok(WatchEvent { change, place, values })
     }

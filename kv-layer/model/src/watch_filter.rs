@@ -37,8 +37,8 @@ impl<S: Shape> WatchFilter<S> {
         Ok(self.filter_change(change, is_match))
     }
 
-    /// Like [`WatchFilter::pass`], but treats a row that cannot be decoded as not matching, as HTTP queries do.
-    pub fn pass_stored(&mut self, change: Change) -> Option<Change> {
+    /// Like [`WatchFilter::pass`], but treats a row that cannot be decoded as not matching.
+    pub fn pass_skipping_invalid(&mut self, change: Change) -> Option<Change> {
         let is_match = self.is_match(&change).unwrap_or(false);
         self.filter_change(change, is_match)
     }

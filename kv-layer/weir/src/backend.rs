@@ -229,8 +229,14 @@ impl Table {
     }
 
     /// Watches keys that start with `prefix`. Rows that do not match `filter` may be reported as deleted, or omitted.
-    pub(crate) async fn watch(&self, from: &From, prefix: &[u8], filter: Option<&Find>) -> Result<Watch> {
-        Ok(backend!(self, table => in Watch table.watch(from, prefix, filter).await?))
+    pub(crate) async fn watch(
+        &self,
+        from: &From,
+        prefix: &[u8],
+        filter: Option<&Find>,
+        skip_invalid: bool,
+    ) -> Result<Watch> {
+        Ok(backend!(self, table => in Watch table.watch(from, prefix, filter, skip_invalid).await?))
     }
 }
 

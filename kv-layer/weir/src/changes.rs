@@ -49,6 +49,7 @@ pub struct KvChanges {
     pub(crate) from: From,
     /// Lets the backend omit rows that do not match, or report them as deleted.
     pub(crate) filter: Option<Find>,
+    pub(crate) skip_invalid: bool,
     prefix: Bytes,
     key: Option<Bytes>,
     watch: Option<Watch>,
@@ -65,6 +66,7 @@ impl KvChanges {
             table: table.clone(),
             from: From::Now,
             filter: None,
+            skip_invalid: false,
             prefix: Bytes::new(),
             key: None,
             watch: None,
@@ -104,6 +106,12 @@ impl KvChanges {
     /// Watches only keys that start with `prefix`.
     pub fn prefix(mut self, prefix: impl AsRef<[u8]>) -> Self {
         self.prefix = Bytes::copy_from_slice(prefix.as_ref());
+        self
+    }
+
+    /// Reports a row that its registered schema does not decode as deleted. Otherwise the watch ends with [`Error::Decode`].
+    pub fn skip_invalid(mut self) -> Self {
+        self.skip_invalid = true;
         self
     }
 
@@ -157,7 +165,10 @@ impl KvChanges {
                 from = self.table.committed_position(group).await?.map_or(from, From::Place);
             }
         }
-        let watch = self.table.watch(&from, &self.prefix, self.filter.as_ref()).await?;
+        let watch = self
+            .table
+            .watch(&from, &self.prefix, self.filter.as_ref(), self.skip_invalid)
+            .await?;
         if let (Some(group), From::Now) = (&self.group, from) {
             // Commit the starting position. Otherwise a watcher that exits before its first `confirm` would miss
             // changes when it restarts.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::TableArgs;
 use crate::cluster_args::ClusterArgs;
@@ -29,6 +29,9 @@ pub(super) struct WatchArgs {
     /// Resume after the last change printed under this name, which the broker stores as a consumer group
     #[arg(long, short = 'g', value_name = "NAME")]
     group: Option<String>,
+    /// Print a row that cannot be decoded as deleted, instead of failing
+    #[arg(long)]
+    skip_invalid: bool,
     /// Stop after this many changes
     #[arg(long, short = 'n', value_name = "N")]
     limit: Option<u64>,
@@ -40,6 +43,9 @@ pub(super) async fn run(args: &WatchArgs) -> Result<(), ToolError> {
     let mut path = table_query(&args.table.table, &format!("watch&prefix={}", url_encode(&args.prefix)));
     if args.current {
         path += "&current";
+    }
+    if args.skip_invalid {
+        path += "&skip_invalid";
     }
     path.extend(args.from.iter().map(|from| format!("&from={}", url_encode(from))));
     path.extend(args.group.iter().map(|group| format!("&group={}", url_encode(group))));
@@ -83,6 +89,14 @@ async fn print_events(
         } else if let Some(value) = line.strip_prefix("id: ") {
             next_id = value.to_owned();
         } else if let Some(data) = line.strip_prefix("data: ") {
+            if event == "error" {
+                commit_position(args, http, id).await?;
+                let error: Value = serde_json::from_str(data).map_err(ToolError::undecodable)?;
+                let message = error["message"].as_str().unwrap_or(data);
+                return Err(ToolError::failed(format!(
+                    "{message}\n  to resume: --from {id}; to pass the row, add --skip-invalid"
+                )));
+            }
             print_stdout(format!("{event}\t{data}\n").as_bytes())?;
             id.clone_from(&next_id);
             *left -= 1;

@@ -90,8 +90,9 @@ fn row_value_response(row: KvRow, values: Values, headers: &HeaderMap, client: &
 fn streaming_response(mut stream: Box<ReplyStream>, client: Arc<ClientConnection>) -> Response {
     let (is_watch, (sender, chunks)) = (stream.is_watch(), mpsc::channel(1));
     let task = tokio::spawn(async move {
+        let encode: fn(Chunk) -> Vec<u8> = if is_watch { Chunk::into_events } else { Chunk::into_json };
         let feed = async {
-            while let Some(text) = stream.next(Chunk::into_json).await.ok()? {
+            while let Some(text) = stream.next(encode).await.ok()? {
                 let charge = &mut stream.charge;
                 charge.set(text.len());
                 // Pieces are copied, because one unread slice would keep the whole chunk alive.

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use axum::body::BodyDataStream;
 use futures_util::StreamExt;
-use model::{AsStored, Condition, Find, From, KvRow, Matcher, Select, Values, WatchEvent, WatchFilter};
+use model::{AsStored, Change, Condition, Error, Find, From, KvRow, Matcher, Select, Values, WatchEvent, WatchFilter};
 use table_api::{ApiError, Chunk, ChunkBuffer, Item, Search, check_has_fields};
 use tables::{Matches, Rows, Topic, Watch, block_on};
 use tokio::task::spawn_blocking;
@@ -77,6 +77,8 @@ pub(super) struct Watcher {
     filter: Option<WatchFilter<AsStored>>,
     /// When this node last confirmed that it is not cut off from the leader. `None` before the first event.
     confirmed: Option<Instant>,
+    /// Whether the last event was an error.
+    has_failed: bool,
 }
 
 pub(super) async fn open_row_source(topic: &Topic, search: &Search, shape: AsStored) -> Result<Source> {
@@ -118,15 +120,17 @@ pub(super) async fn open_watch_source(topic: &Topic, request: &table_api::Watch,
             from,
         ));
     }
-    let watch = topic
+    let mut watch = topic
         .watch_existing(from, &request.prefix)
         .await?
         .ok_or_else(no_table)?;
+    watch.skip_invalid = request.skip_invalid;
     Ok(Source::Changes(Box::new(Watcher {
         watch,
         values,
         filter,
         confirmed: None,
+        has_failed: false,
     })))
 }
 
@@ -175,7 +179,7 @@ impl ReplyStream {
                     let Some((watcher, chunk)) = watcher.next(slots, &mut self.charge, encode).await else {
                         continue;
                     };
-                    self.source = Some(Source::Changes(watcher));
+                    self.source = (!watcher.has_failed).then_some(Source::Changes(watcher));
                     break chunk;
                 }
                 Some(Source::Merged(mut merged)) => {
@@ -345,8 +349,8 @@ impl Watcher {
                 self.watch.confirm().await.ok()?;
                 self.confirmed = Some(Instant::now());
             }
-            if let Some(chunk) = chunk {
-                return Some((self, chunk));
+            if chunk.is_some() || self.has_failed {
+                return chunk.map(|chunk| (self, chunk));
             }
         }
     }
@@ -367,7 +371,10 @@ impl Watcher {
         };
         loop {
             let read = spawn_blocking(move || {
-                self.watch.read().ok()?;
+                if let Err(error) = self.watch.read() {
+                    let events = Vec::from_iter(self.fail(error));
+                    return encode_non_empty(events, encode).map(|chunk| (self, Some(Some(chunk))));
+                }
                 let fits = self.watch.buffered_bytes() <= max_bytes;
                 if !fits {
                     self.watch.discard_buffered();
@@ -390,16 +397,38 @@ impl Watcher {
     fn take_events(&mut self) -> Vec<Item> {
         let mut events = Vec::new();
         while let Some(change) = self.watch.take() {
-            let change = match &mut self.filter {
-                Some(filter) => filter.pass_stored(change),
-                None => Some(change),
-            };
-            events.extend(change.map(|change| self.event(Some(change))));
+            match self.filter_change(change) {
+                Ok(change) => events.extend(change.map(|change| self.event(Some(change)))),
+                Err(error) => {
+                    events.extend(self.fail(error));
+                    break;
+                }
+            }
         }
         events
     }
 
-    fn event(&self, change: Option<model::Change>) -> Item {
+    fn filter_change(&mut self, change: Change) -> model::Result<Option<Change>> {
+        let Some(filter) = &mut self.filter else {
+            return Ok(Some(change));
+        };
+        let (key, revision) = match &change {
+            Change::Put(row) if !self.watch.skip_invalid => (row.key.clone(), row.revision),
+            _ => return Ok(filter.pass_skipping_invalid(change)),
+        };
+        match filter.pass(change) {
+            Err(Error::Decode { reason, .. }) => self.watch.check_overwritten(&key, revision, &reason).map(|()| None),
+            passed => passed,
+        }
+    }
+
+    /// Ends the watch. Returns its last event, unless the client may succeed by resuming.
+    fn fail(&mut self, error: Error) -> Option<Item> {
+        self.has_failed = true;
+        matches!(error, Error::Decode { .. } | Error::Invalid { .. }).then(|| Item::Error(error.into()))
+    }
+
+    fn event(&self, change: Option<Change>) -> Item {
         let (place, values) = (self.watch.place(), self.values);
         Item::Event(WatchEvent { change, place, values })
     }

@@ -424,7 +424,9 @@ type Query struct {
 	// Allows reading all rows of a large table that has no index for the condition.
 	Scan bool `protobuf:"varint,5,opt,name=scan,proto3" json:"scan,omitempty"`
 	// The fields that stand in the key and not in the value, such as `shop,number json`.
-	KeyFields     string `protobuf:"bytes,6,opt,name=key_fields,json=keyFields,proto3" json:"key_fields,omitempty"`
+	KeyFields string `protobuf:"bytes,6,opt,name=key_fields,json=keyFields,proto3" json:"key_fields,omitempty"`
+	// Leaves out the rows that cannot be decoded, instead of failing. A watch reports them as deleted.
+	SkipInvalid   bool `protobuf:"varint,7,opt,name=skip_invalid,json=skipInvalid,proto3" json:"skip_invalid,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -499,6 +501,13 @@ func (x *Query) GetKeyFields() string {
 		return x.KeyFields
 	}
 	return ""
+}
+
+func (x *Query) GetSkipInvalid() bool {
+	if x != nil {
+		return x.SkipInvalid
+	}
+	return false
 }
 
 type FindRequest struct {
@@ -1815,7 +1824,7 @@ const file_weir_kv_v1_kv_proto_rawDesc = "" +
 	"\x04keys\x18\x02 \x03(\fR\x04keys\x12\x18\n" +
 	"\awritten\x18\x03 \x01(\bR\awritten\"/\n" +
 	"\bGetReply\x12#\n" +
-	"\x04rows\x18\x01 \x03(\v2\x0f.weir.kv.v1.RowR\x04rows\"\x92\x01\n" +
+	"\x04rows\x18\x01 \x03(\v2\x0f.weir.kv.v1.RowR\x04rows\"\xb5\x01\n" +
 	"\x05Query\x12\x14\n" +
 	"\x05table\x18\x01 \x01(\tR\x05table\x12\x14\n" +
 	"\x05where\x18\x02 \x01(\tR\x05where\x12\x12\n" +
@@ -1823,7 +1832,8 @@ const file_weir_kv_v1_kv_proto_rawDesc = "" +
 	"\x06prefix\x18\x04 \x01(\fR\x06prefix\x12\x12\n" +
 	"\x04scan\x18\x05 \x01(\bR\x04scan\x12\x1d\n" +
 	"\n" +
-	"key_fields\x18\x06 \x01(\tR\tkeyFields\"\xcc\x01\n" +
+	"key_fields\x18\x06 \x01(\tR\tkeyFields\x12!\n" +
+	"\fskip_invalid\x18\a \x01(\bR\vskipInvalid\"\xcc\x01\n" +
 	"\vFindRequest\x12'\n" +
 	"\x05query\x18\x01 \x01(\v2\x11.weir.kv.v1.QueryR\x05query\x12\x14\n" +
 	"\x05order\x18\x02 \x01(\tR\x05order\x12\x14\n" +
@@ -2051,4 +2061,4 @@ func file_weir_kv_v1_kv_proto_init() {
 	file_weir_kv_v1_kv_proto_depIdxs = nil
 }
 
-// Made of the kv.proto with SHA-256 5dca4e0417af022dee6029a39205f2c74dab94092db65f8f88c6eacda38d9068
+// Made of the kv.proto with SHA-256 f65d6ea4cfc787bfdac2eac99615574696b57daa1719b2a252c2b8a93605d5e6

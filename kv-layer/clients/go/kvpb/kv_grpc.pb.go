@@ -458,4 +458,4 @@ var Kv_ServiceDesc = grpc.ServiceDesc{
 	Metadata: "weir/kv/v1/kv.proto",
 }
 
-// Made of the kv.proto with SHA-256 5dca4e0417af022dee6029a39205f2c74dab94092db65f8f88c6eacda38d9068
+// Made of the kv.proto with SHA-256 f65d6ea4cfc787bfdac2eac99615574696b57daa1719b2a252c2b8a93605d5e6

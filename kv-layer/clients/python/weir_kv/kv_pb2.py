@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x10weir_kv/kv.proto\x12\nweir.kv.v1\"u\n\x03Row\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\x10\n\x08revision\x18\x02 \x01(\t\x12\x0e\n\x04json\x18\x03 \x01(\tH\x00\x12\x0e\n\x04\x64\x61ta\x18\x04 \x01(\x0cH\x00\x12\x12\n\nexpires_ms\x18\x05 \x01(\x04\x12\x12\n\nwritten_ms\x18\x06 \x01(\x04\x42\x07\n\x05value\"t\n\x07\x46\x61ilure\x12\x0c\n\x04\x63ode\x18\x01 \x01(\r\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12\x0b\n\x03key\x18\x04 \x01(\t\x12\x0f\n\x07\x63urrent\x18\x05 \x01(\t\x12\r\n\x05index\x18\x06 \x01(\t\x12\r\n\x05\x66ield\x18\x07 \x01(\t\":\n\nGetRequest\x12\r\n\x05table\x18\x01 \x01(\t\x12\x0c\n\x04keys\x18\x02 \x03(\x0c\x12\x0f\n\x07written\x18\x03 \x01(\x08\")\n\x08GetReply\x12\x1d\n\x04rows\x18\x01 \x03(\x0b\x32\x0f.weir.kv.v1.Row\"e\n\x05Query\x12\r\n\x05table\x18\x01 \x01(\t\x12\r\n\x05where\x18\x02 \x01(\t\x12\x0c\n\x04\x61rgs\x18\x03 \x03(\t\x12\x0e\n\x06prefix\x18\x04 \x01(\x0c\x12\x0c\n\x04scan\x18\x05 \x01(\x08\x12\x12\n\nkey_fields\x18\x06 \x01(\t\"\x93\x01\n\x0b\x46indRequest\x12 \n\x05query\x18\x01 \x01(\x0b\x32\x11.weir.kv.v1.Query\x12\r\n\x05order\x18\x02 \x01(\t\x12\r\n\x05limit\x18\x03 \x01(\x04\x12\r\n\x05\x61\x66ter\x18\x04 \x01(\t\x12\x0e\n\x06select\x18\x05 \x01(\t\x12\x11\n\tany_order\x18\x06 \x01(\x08\x12\x12\n\nfor_commit\x18\x07 \x01(\x08\"H\n\tFindReply\x12\x1d\n\x04rows\x18\x01 \x03(\x0b\x32\x0f.weir.kv.v1.Row\x12\x0c\n\x04next\x18\x02 \x01(\t\x12\x0e\n\x06search\x18\x03 \x01(\x0c\"\x1b\n\nCountReply\x12\r\n\x05\x63ount\x18\x01 \x01(\x04\"\x8d\x01\n\x10SummarizeRequest\x12 \n\x05query\x18\x01 \x01(\x0b\x32\x11.weir.kv.v1.Query\x12\r\n\x05group\x18\x02 \x01(\t\x12\x0b\n\x03sum\x18\x03 \x01(\t\x12\x0b\n\x03\x61vg\x18\x04 \x01(\t\x12\x0b\n\x03min\x18\x05 \x01(\t\x12\x0b\n\x03max\x18\x06 \x01(\t\x12\x14\n\x0cskip_invalid\x18\x07 \x01(\x08\"1\n\x0eSummarizeReply\x12\x0f\n\x07\x63olumns\x18\x01 \x03(\t\x12\x0e\n\x06groups\x18\x02 \x03(\t\"\x1c\n\x0c\x45xplainReply\x12\x0c\n\x04plan\x18\x01 \x01(\t\"\x93\x02\n\x08RowWrite\x12\r\n\x05table\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\x0c\x12\x12\n\x08put_json\x18\x03 \x01(\tH\x00\x12\x12\n\x08put_data\x18\x04 \x01(\x0cH\x00\x12\x14\n\nmerge_json\x18\x05 \x01(\tH\x00\x12\r\n\x03\x61\x64\x64\x18\x06 \x01(\x12H\x00\x12\x0f\n\x05touch\x18\x07 \x01(\x08H\x00\x12\x10\n\x06\x64\x65lete\x18\x08 \x01(\x08H\x00\x12\x10\n\x06\x61\x62sent\x18\t \x01(\x08H\x01\x12\x11\n\x07present\x18\n \x01(\x08H\x01\x12\x12\n\x08revision\x18\x0b \x01(\tH\x01\x12\x10\n\x06ttl_ms\x18\x0c \x01(\x04H\x02\x12\x14\n\nexpires_ms\x18\r \x01(\x04H\x02\x42\x08\n\x06\x63hangeB\t\n\x07only_ifB\x05\n\x03\x65nd\"C\n\x0cWriteRequest\x12\r\n\x05table\x18\x01 \x01(\t\x12$\n\x06writes\x18\x02 \x03(\x0b\x32\x14.weir.kv.v1.RowWrite\"2\n\nWriteReply\x12$\n\x07results\x18\x01 \x03(\x0b\x32\x13.weir.kv.v1.Written\"Q\n\x07Written\x12\x10\n\x08revision\x18\x01 \x01(\t\x12\x0e\n\x06number\x18\x02 \x01(\x12\x12$\n\x07\x66\x61ilure\x18\x03 \x01(\x0b\x32\x13.weir.kv.v1.Failure\"7\n\x07RowRead\x12\r\n\x05table\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\x0c\x12\x10\n\x08revision\x18\x03 \x01(\t\"k\n\rCommitRequest\x12\"\n\x05reads\x18\x01 \x03(\x0b\x32\x13.weir.kv.v1.RowRead\x12\x10\n\x08searches\x18\x02 \x03(\x0c\x12$\n\x06writes\x18\x03 \x03(\x0b\x32\x14.weir.kv.v1.RowWrite\" \n\x0b\x43ommitReply\x12\x11\n\trevisions\x18\x01 \x03(\t\"]\n\x0cWatchRequest\x12 \n\x05query\x18\x01 \x01(\x0b\x32\x11.weir.kv.v1.Query\x12\x11\n\x07\x63urrent\x18\x02 \x01(\x08H\x00\x12\x0f\n\x05\x61\x66ter\x18\x03 \x01(\tH\x00\x42\x07\n\x05start\"\xb6\x01\n\x06\x43hange\x12%\n\x04kind\x18\x01 \x01(\x0e\x32\x17.weir.kv.v1.Change.Kind\x12\x1c\n\x03row\x18\x02 \x01(\x0b\x32\x0f.weir.kv.v1.Row\x12\r\n\x05place\x18\x03 \x01(\t\"X\n\x04Kind\x12\x0e\n\nKIND_PLACE\x10\x00\x12\x0c\n\x08KIND_PUT\x10\x01\x12\x0f\n\x0bKIND_DELETE\x10\x02\x12\x0f\n\x0bKIND_EXPIRE\x10\x03\x12\x10\n\x0cKIND_RESTART\x10\x04\"M\n\rDefineRequest\x12\r\n\x05table\x18\x01 \x01(\t\x12\x0e\n\x06values\x18\x02 \x01(\t\x12\x0c\n\x04keys\x18\x03 \x01(\t\x12\x0f\n\x07indexes\x18\x04 \x03(\t\".\n\x0b\x44\x65\x66ineReply\x12\x0e\n\x06values\x18\x01 \x01(\t\x12\x0f\n\x07indexes\x18\x02 \x03(\t2\x96\x04\n\x02Kv\x12\x33\n\x03Get\x12\x16.weir.kv.v1.GetRequest\x1a\x14.weir.kv.v1.GetReply\x12\x38\n\x04\x46ind\x12\x17.weir.kv.v1.FindRequest\x1a\x15.weir.kv.v1.FindReply0\x01\x12\x32\n\x05\x43ount\x12\x11.weir.kv.v1.Query\x1a\x16.weir.kv.v1.CountReply\x12\x45\n\tSummarize\x12\x1c.weir.kv.v1.SummarizeRequest\x1a\x1a.weir.kv.v1.SummarizeReply\x12\x36\n\x07\x45xplain\x12\x11.weir.kv.v1.Query\x1a\x18.weir.kv.v1.ExplainReply\x12\x39\n\x05Write\x12\x18.weir.kv.v1.WriteRequest\x1a\x16.weir.kv.v1.WriteReply\x12<\n\x06\x43ommit\x12\x19.weir.kv.v1.CommitRequest\x1a\x17.weir.kv.v1.CommitReply\x12\x37\n\x05Watch\x12\x18.weir.kv.v1.WatchRequest\x1a\x12.weir.kv.v1.Change0\x01\x12<\n\x06\x44\x65\x66ine\x12\x19.weir.kv.v1.DefineRequest\x1a\x17.weir.kv.v1.DefineReplyB\x0fP\x01Z\x0bweirkv/kvpbb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x10weir_kv/kv.proto\x12\nweir.kv.v1\"u\n\x03Row\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\x10\n\x08revision\x18\x02 \x01(\t\x12\x0e\n\x04json\x18\x03 \x01(\tH\x00\x12\x0e\n\x04\x64\x61ta\x18\x04 \x01(\x0cH\x00\x12\x12\n\nexpires_ms\x18\x05 \x01(\x04\x12\x12\n\nwritten_ms\x18\x06 \x01(\x04\x42\x07\n\x05value\"t\n\x07\x46\x61ilure\x12\x0c\n\x04\x63ode\x18\x01 \x01(\r\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12\x0b\n\x03key\x18\x04 \x01(\t\x12\x0f\n\x07\x63urrent\x18\x05 \x01(\t\x12\r\n\x05index\x18\x06 \x01(\t\x12\r\n\x05\x66ield\x18\x07 \x01(\t\":\n\nGetRequest\x12\r\n\x05table\x18\x01 \x01(\t\x12\x0c\n\x04keys\x18\x02 \x03(\x0c\x12\x0f\n\x07written\x18\x03 \x01(\x08\")\n\x08GetReply\x12\x1d\n\x04rows\x18\x01 \x03(\x0b\x32\x0f.weir.kv.v1.Row\"{\n\x05Query\x12\r\n\x05table\x18\x01 \x01(\t\x12\r\n\x05where\x18\x02 \x01(\t\x12\x0c\n\x04\x61rgs\x18\x03 \x03(\t\x12\x0e\n\x06prefix\x18\x04 \x01(\x0c\x12\x0c\n\x04scan\x18\x05 \x01(\x08\x12\x12\n\nkey_fields\x18\x06 \x01(\t\x12\x14\n\x0cskip_invalid\x18\x07 \x01(\x08\"\x93\x01\n\x0b\x46indRequest\x12 \n\x05query\x18\x01 \x01(\x0b\x32\x11.weir.kv.v1.Query\x12\r\n\x05order\x18\x02 \x01(\t\x12\r\n\x05limit\x18\x03 \x01(\x04\x12\r\n\x05\x61\x66ter\x18\x04 \x01(\t\x12\x0e\n\x06select\x18\x05 \x01(\t\x12\x11\n\tany_order\x18\x06 \x01(\x08\x12\x12\n\nfor_commit\x18\x07 \x01(\x08\"H\n\tFindReply\x12\x1d\n\x04rows\x18\x01 \x03(\x0b\x32\x0f.weir.kv.v1.Row\x12\x0c\n\x04next\x18\x02 \x01(\t\x12\x0e\n\x06search\x18\x03 \x01(\x0c\"\x1b\n\nCountReply\x12\r\n\x05\x63ount\x18\x01 \x01(\x04\"\x8d\x01\n\x10SummarizeRequest\x12 \n\x05query\x18\x01 \x01(\x0b\x32\x11.weir.kv.v1.Query\x12\r\n\x05group\x18\x02 \x01(\t\x12\x0b\n\x03sum\x18\x03 \x01(\t\x12\x0b\n\x03\x61vg\x18\x04 \x01(\t\x12\x0b\n\x03min\x18\x05 \x01(\t\x12\x0b\n\x03max\x18\x06 \x01(\t\x12\x14\n\x0cskip_invalid\x18\x07 \x01(\x08\"1\n\x0eSummarizeReply\x12\x0f\n\x07\x63olumns\x18\x01 \x03(\t\x12\x0e\n\x06groups\x18\x02 \x03(\t\"\x1c\n\x0c\x45xplainReply\x12\x0c\n\x04plan\x18\x01 \x01(\t\"\x93\x02\n\x08RowWrite\x12\r\n\x05table\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\x0c\x12\x12\n\x08put_json\x18\x03 \x01(\tH\x00\x12\x12\n\x08put_data\x18\x04 \x01(\x0cH\x00\x12\x14\n\nmerge_json\x18\x05 \x01(\tH\x00\x12\r\n\x03\x61\x64\x64\x18\x06 \x01(\x12H\x00\x12\x0f\n\x05touch\x18\x07 \x01(\x08H\x00\x12\x10\n\x06\x64\x65lete\x18\x08 \x01(\x08H\x00\x12\x10\n\x06\x61\x62sent\x18\t \x01(\x08H\x01\x12\x11\n\x07present\x18\n \x01(\x08H\x01\x12\x12\n\x08revision\x18\x0b \x01(\tH\x01\x12\x10\n\x06ttl_ms\x18\x0c \x01(\x04H\x02\x12\x14\n\nexpires_ms\x18\r \x01(\x04H\x02\x42\x08\n\x06\x63hangeB\t\n\x07only_ifB\x05\n\x03\x65nd\"C\n\x0cWriteRequest\x12\r\n\x05table\x18\x01 \x01(\t\x12$\n\x06writes\x18\x02 \x03(\x0b\x32\x14.weir.kv.v1.RowWrite\"2\n\nWriteReply\x12$\n\x07results\x18\x01 \x03(\x0b\x32\x13.weir.kv.v1.Written\"Q\n\x07Written\x12\x10\n\x08revision\x18\x01 \x01(\t\x12\x0e\n\x06number\x18\x02 \x01(\x12\x12$\n\x07\x66\x61ilure\x18\x03 \x01(\x0b\x32\x13.weir.kv.v1.Failure\"7\n\x07RowRead\x12\r\n\x05table\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\x0c\x12\x10\n\x08revision\x18\x03 \x01(\t\"k\n\rCommitRequest\x12\"\n\x05reads\x18\x01 \x03(\x0b\x32\x13.weir.kv.v1.RowRead\x12\x10\n\x08searches\x18\x02 \x03(\x0c\x12$\n\x06writes\x18\x03 \x03(\x0b\x32\x14.weir.kv.v1.RowWrite\" \n\x0b\x43ommitReply\x12\x11\n\trevisions\x18\x01 \x03(\t\"]\n\x0cWatchRequest\x12 \n\x05query\x18\x01 \x01(\x0b\x32\x11.weir.kv.v1.Query\x12\x11\n\x07\x63urrent\x18\x02 \x01(\x08H\x00\x12\x0f\n\x05\x61\x66ter\x18\x03 \x01(\tH\x00\x42\x07\n\x05start\"\xb6\x01\n\x06\x43hange\x12%\n\x04kind\x18\x01 \x01(\x0e\x32\x17.weir.kv.v1.Change.Kind\x12\x1c\n\x03row\x18\x02 \x01(\x0b\x32\x0f.weir.kv.v1.Row\x12\r\n\x05place\x18\x03 \x01(\t\"X\n\x04Kind\x12\x0e\n\nKIND_PLACE\x10\x00\x12\x0c\n\x08KIND_PUT\x10\x01\x12\x0f\n\x0bKIND_DELETE\x10\x02\x12\x0f\n\x0bKIND_EXPIRE\x10\x03\x12\x10\n\x0cKIND_RESTART\x10\x04\"M\n\rDefineRequest\x12\r\n\x05table\x18\x01 \x01(\t\x12\x0e\n\x06values\x18\x02 \x01(\t\x12\x0c\n\x04keys\x18\x03 \x01(\t\x12\x0f\n\x07indexes\x18\x04 \x03(\t\".\n\x0b\x44\x65\x66ineReply\x12\x0e\n\x06values\x18\x01 \x01(\t\x12\x0f\n\x07indexes\x18\x02 \x03(\t2\x96\x04\n\x02Kv\x12\x33\n\x03Get\x12\x16.weir.kv.v1.GetRequest\x1a\x14.weir.kv.v1.GetReply\x12\x38\n\x04\x46ind\x12\x17.weir.kv.v1.FindRequest\x1a\x15.weir.kv.v1.FindReply0\x01\x12\x32\n\x05\x43ount\x12\x11.weir.kv.v1.Query\x1a\x16.weir.kv.v1.CountReply\x12\x45\n\tSummarize\x12\x1c.weir.kv.v1.SummarizeRequest\x1a\x1a.weir.kv.v1.SummarizeReply\x12\x36\n\x07\x45xplain\x12\x11.weir.kv.v1.Query\x1a\x18.weir.kv.v1.ExplainReply\x12\x39\n\x05Write\x12\x18.weir.kv.v1.WriteRequest\x1a\x16.weir.kv.v1.WriteReply\x12<\n\x06\x43ommit\x12\x19.weir.kv.v1.CommitRequest\x1a\x17.weir.kv.v1.CommitReply\x12\x37\n\x05Watch\x12\x18.weir.kv.v1.WatchRequest\x1a\x12.weir.kv.v1.Change0\x01\x12<\n\x06\x44\x65\x66ine\x12\x19.weir.kv.v1.DefineRequest\x1a\x17.weir.kv.v1.DefineReplyB\x0fP\x01Z\x0bweirkv/kvpbb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -41,45 +41,45 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_GETREPLY']._serialized_start=329
   _globals['_GETREPLY']._serialized_end=370
   _globals['_QUERY']._serialized_start=372
-  _globals['_QUERY']._serialized_end=473
-  _globals['_FINDREQUEST']._serialized_start=476
-  _globals['_FINDREQUEST']._serialized_end=623
-  _globals['_FINDREPLY']._serialized_start=625
-  _globals['_FINDREPLY']._serialized_end=697
-  _globals['_COUNTREPLY']._serialized_start=699
-  _globals['_COUNTREPLY']._serialized_end=726
-  _globals['_SUMMARIZEREQUEST']._serialized_start=729
-  _globals['_SUMMARIZEREQUEST']._serialized_end=870
-  _globals['_SUMMARIZEREPLY']._serialized_start=872
-  _globals['_SUMMARIZEREPLY']._serialized_end=921
-  _globals['_EXPLAINREPLY']._serialized_start=923
-  _globals['_EXPLAINREPLY']._serialized_end=951
-  _globals['_ROWWRITE']._serialized_start=954
-  _globals['_ROWWRITE']._serialized_end=1229
-  _globals['_WRITEREQUEST']._serialized_start=1231
-  _globals['_WRITEREQUEST']._serialized_end=1298
-  _globals['_WRITEREPLY']._serialized_start=1300
-  _globals['_WRITEREPLY']._serialized_end=1350
-  _globals['_WRITTEN']._serialized_start=1352
-  _globals['_WRITTEN']._serialized_end=1433
-  _globals['_ROWREAD']._serialized_start=1435
-  _globals['_ROWREAD']._serialized_end=1490
-  _globals['_COMMITREQUEST']._serialized_start=1492
-  _globals['_COMMITREQUEST']._serialized_end=1599
-  _globals['_COMMITREPLY']._serialized_start=1601
-  _globals['_COMMITREPLY']._serialized_end=1633
-  _globals['_WATCHREQUEST']._serialized_start=1635
-  _globals['_WATCHREQUEST']._serialized_end=1728
-  _globals['_CHANGE']._serialized_start=1731
-  _globals['_CHANGE']._serialized_end=1913
-  _globals['_CHANGE_KIND']._serialized_start=1825
-  _globals['_CHANGE_KIND']._serialized_end=1913
-  _globals['_DEFINEREQUEST']._serialized_start=1915
-  _globals['_DEFINEREQUEST']._serialized_end=1992
-  _globals['_DEFINEREPLY']._serialized_start=1994
-  _globals['_DEFINEREPLY']._serialized_end=2040
-  _globals['_KV']._serialized_start=2043
-  _globals['_KV']._serialized_end=2577
+  _globals['_QUERY']._serialized_end=495
+  _globals['_FINDREQUEST']._serialized_start=498
+  _globals['_FINDREQUEST']._serialized_end=645
+  _globals['_FINDREPLY']._serialized_start=647
+  _globals['_FINDREPLY']._serialized_end=719
+  _globals['_COUNTREPLY']._serialized_start=721
+  _globals['_COUNTREPLY']._serialized_end=748
+  _globals['_SUMMARIZEREQUEST']._serialized_start=751
+  _globals['_SUMMARIZEREQUEST']._serialized_end=892
+  _globals['_SUMMARIZEREPLY']._serialized_start=894
+  _globals['_SUMMARIZEREPLY']._serialized_end=943
+  _globals['_EXPLAINREPLY']._serialized_start=945
+  _globals['_EXPLAINREPLY']._serialized_end=973
+  _globals['_ROWWRITE']._serialized_start=976
+  _globals['_ROWWRITE']._serialized_end=1251
+  _globals['_WRITEREQUEST']._serialized_start=1253
+  _globals['_WRITEREQUEST']._serialized_end=1320
+  _globals['_WRITEREPLY']._serialized_start=1322
+  _globals['_WRITEREPLY']._serialized_end=1372
+  _globals['_WRITTEN']._serialized_start=1374
+  _globals['_WRITTEN']._serialized_end=1455
+  _globals['_ROWREAD']._serialized_start=1457
+  _globals['_ROWREAD']._serialized_end=1512
+  _globals['_COMMITREQUEST']._serialized_start=1514
+  _globals['_COMMITREQUEST']._serialized_end=1621
+  _globals['_COMMITREPLY']._serialized_start=1623
+  _globals['_COMMITREPLY']._serialized_end=1655
+  _globals['_WATCHREQUEST']._serialized_start=1657
+  _globals['_WATCHREQUEST']._serialized_end=1750
+  _globals['_CHANGE']._serialized_start=1753
+  _globals['_CHANGE']._serialized_end=1935
+  _globals['_CHANGE_KIND']._serialized_start=1847
+  _globals['_CHANGE_KIND']._serialized_end=1935
+  _globals['_DEFINEREQUEST']._serialized_start=1937
+  _globals['_DEFINEREQUEST']._serialized_end=2014
+  _globals['_DEFINEREPLY']._serialized_start=2016
+  _globals['_DEFINEREPLY']._serialized_end=2062
+  _globals['_KV']._serialized_start=2065
+  _globals['_KV']._serialized_end=2599
 # @@protoc_insertion_point(module_scope)
 
-# Made of the kv.proto with SHA-256 5dca4e0417af022dee6029a39205f2c74dab94092db65f8f88c6eacda38d9068
+# Made of the kv.proto with SHA-256 f65d6ea4cfc787bfdac2eac99615574696b57daa1719b2a252c2b8a93605d5e6

@@ -175,6 +175,7 @@ class Query(_message.Message):
     PREFIX_FIELD_NUMBER: _builtins.int
     SCAN_FIELD_NUMBER: _builtins.int
     KEY_FIELDS_FIELD_NUMBER: _builtins.int
+    SKIP_INVALID_FIELD_NUMBER: _builtins.int
     table: _builtins.str
     where: _builtins.str
     """Such as `city = $1 and age >= 18`; empty for all rows."""
@@ -184,6 +185,8 @@ class Query(_message.Message):
     """Allows reading all rows of a large table that has no index for the condition."""
     key_fields: _builtins.str
     """The fields that stand in the key and not in the value, such as `shop,number json`."""
+    skip_invalid: _builtins.bool
+    """Leaves out the rows that cannot be decoded, instead of failing. A watch reports them as deleted."""
     @_builtins.property
     def args(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The values of $1, $2, …, each as JSON."""
@@ -197,10 +200,11 @@ class Query(_message.Message):
         prefix: _builtins.bytes = ...,
         scan: _builtins.bool = ...,
         key_fields: _builtins.str = ...,
+        skip_invalid: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "key_fields", b"key_fields", "prefix", b"prefix", "scan", b"scan", "table", b"table", "where", b"where"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "key_fields", b"key_fields", "prefix", b"prefix", "scan", b"scan", "skip_invalid", b"skip_invalid", "table", b"table", "where", b"where"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -758,4 +762,4 @@ class DefineReply(_message.Message):
 
 Global___DefineReply: _TypeAlias = DefineReply  # noqa: Y015
 
-# Made of the kv.proto with SHA-256 5dca4e0417af022dee6029a39205f2c74dab94092db65f8f88c6eacda38d9068
+# Made of the kv.proto with SHA-256 f65d6ea4cfc787bfdac2eac99615574696b57daa1719b2a252c2b8a93605d5e6

@@ -157,4 +157,4 @@ class KvServicer(metaclass=_abc_1.ABCMeta):
 
 def add_KvServicer_to_server(servicer: KvServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 
-# Made of the kv.proto with SHA-256 5dca4e0417af022dee6029a39205f2c74dab94092db65f8f88c6eacda38d9068
+# Made of the kv.proto with SHA-256 f65d6ea4cfc787bfdac2eac99615574696b57daa1719b2a252c2b8a93605d5e6

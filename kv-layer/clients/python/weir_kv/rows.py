@@ -40,16 +40,21 @@ class Change:
 
 @dataclass(frozen=True)
 class Query:
-    """Some rows: `Query("city = $1", ["Oslo"])`. `scan` allows reading all rows of a large table."""
+    """Some rows: `Query("city = $1", ["Oslo"])`. `scan` allows reading all rows of a large table.
+
+    `skip_invalid` leaves out rows that cannot be decoded, instead of failing. A watch reports them as deleted.
+    """
 
     where: str = ""
     args: Sequence[object] = ()
     prefix: Key = b""
     scan: bool = False
+    skip_invalid: bool = False
 
     def message(self, table: str) -> pb.Query:
         """The same for the generated code."""
-        return pb.Query(table=table, where=self.where, args=map(text, self.args), prefix=raw(self.prefix), scan=self.scan)
+        args, prefix = map(text, self.args), raw(self.prefix)
+        return pb.Query(table=table, where=self.where, args=args, prefix=prefix, scan=self.scan, skip_invalid=self.skip_invalid)
 
 
 ALL = Query()

@@ -28,6 +28,8 @@ export interface Query {
   prefix?: Key;
   /** Allows reading all rows of a large table. */
   scan?: boolean;
+  /** Leaves out rows that cannot be decoded, instead of failing. A watch reports them as deleted. */
+  skipInvalid?: boolean;
 }
 
 export interface WriteOptions {
@@ -37,9 +39,9 @@ export interface WriteOptions {
   ttlMs?: number;
 }
 
-export function query(table: string, { where, args = [], prefix = '', scan }: Query): pb.Query {
+export function query(table: string, { where, args = [], prefix = '', scan, skipInvalid }: Query): pb.Query {
   const texts = args.map((arg) => (typeof arg === 'bigint' ? arg.toString() : JSON.stringify(arg ?? null)));
-  return pb.Query.create({ table, where, args: texts, prefix: Buffer.from(prefix), scan });
+  return pb.Query.create({ table, where, args: texts, prefix: Buffer.from(prefix), scan, skipInvalid });
 }
 
 export function row<V>({ key, revision, json, data, expiresMs }: pb.Row): Row<V> {

@@ -2,6 +2,7 @@
 //!
 //! Invariant: applying the changes in order reproduces the table. If compaction may have removed a tombstone after the
 //! watcher's position, or the log has lost records that it saw, the watcher gets [`Change::Restart`] and then all rows.
+//! A row that cannot be decoded fails the watch, after all earlier changes of its partition.
 
 mod cursor;
 mod gathered;
@@ -30,6 +31,8 @@ pub struct Watch {
     /// Whether it is one of several that make up a [`GatheredPlace`].
     is_part: bool,
     prefix: Bytes,
+    /// Whether a row that cannot be decoded is reported as deleted, instead of failing the watch.
+    pub skip_invalid: bool,
     /// Changes that were read but not yet delivered.
     changes: VecDeque<Change>,
     /// The partition that was read last, for round-robin.
@@ -77,6 +80,7 @@ impl Watch {
             partitions: tables.iter().map(watched).collect(),
             is_part,
             prefix: Bytes::copy_from_slice(prefix),
+            skip_invalid: false,
             changes: VecDeque::new(),
             last_read: 0,
             complete_ms: now_ms(tables),
@@ -252,11 +256,24 @@ impl Watch {
             Change::Delete { revision, .. } => *revision,
             Change::Restart => return Some(change),
         };
-        let index = self
-            .partitions
-            .partition_point(|watched| watched.number < revision.partition);
+        let index = self.partition_of(revision);
         self.partitions[index].delivered = revision.offset + 1;
         Some(change)
+    }
+
+    fn partition_of(&self, revision: Revision) -> usize {
+        self.partitions.partition_point(|it| it.number < revision.partition)
+    }
+
+    /// For a taken row that the caller cannot decode: returns the watch's error, unless the row was overwritten and can be omitted.
+    /// May block on the disk.
+    pub fn check_overwritten(&self, key: &[u8], revision: Revision, reason: &str) -> Result<()> {
+        schema::check_overwritten(
+            &self.partitions[self.partition_of(revision)].table,
+            key,
+            revision,
+            reason,
+        )
     }
 
     /// Refills an empty buffer from the next chunk of the log, which may have no changes. May block on the disk.
@@ -272,7 +289,8 @@ impl Watch {
             self.last_read = (self.last_read + 1) % self.partitions.len();
             let watched = &mut self.partitions[self.last_read];
             if self.changes.is_empty() && watched.next < watched.table.last_stable_position().offset {
-                self.changes.extend(watched.read_changes(&self.prefix)?);
+                self.changes
+                    .extend(watched.read_changes(&self.prefix, self.skip_invalid)?);
                 break;
             }
         }
@@ -318,7 +336,7 @@ impl Watch {
 
 impl WatchedPartition {
     /// The changes in the next chunk of the log.
-    fn read_changes(&mut self, prefix: &[u8]) -> Result<Vec<Change>> {
+    fn read_changes(&mut self, prefix: &[u8], skip_invalid: bool) -> Result<Vec<Change>> {
         let (table, limit) = (&self.table, self.table.last_stable_position());
         let from = self.next.max(table.reader.start_offset());
         let Some((_, bytes, aborted)) = read_stable(&table.reader, from, limit, READ_BYTES)? else {
@@ -341,9 +359,9 @@ impl WatchedPartition {
             }
             Ok(())
         })?;
-        schema::decode(table, &mut changes)?;
+        let undecodable = schema::decode(table, &mut changes, skip_invalid)?;
         // Advance last, so that an error loses no change.
-        self.next = next;
+        self.next = undecodable.unwrap_or(next);
         Ok(changes)
     }
 
@@ -370,7 +388,7 @@ impl WatchedPartition {
             partition: self.number,
             offset: record.offset,
         };
-        // A record that is not a valid row acts as a deletion.
+        // A record that the table skips leaves its key without a row.
         let is_row = |value: &&Bytes| self.table.is_valid_row(record.offset, &key, value);
         let value = record.value.as_ref().filter(is_row);
         // Copied, so that one change does not keep the whole read buffer alive.

@@ -1,6 +1,6 @@
 //! Watches on typed collections.
 
-use model::{Change as KvChange, Condition, Find, Result, Revision, WatchFilter};
+use model::{Change as KvChange, Condition, Error, Find, KvRow, Result, Revision, WatchFilter};
 
 use super::row_decoding::TypedShape;
 use super::{Collection, Row, Where, key_fields, stored, typed_condition, version};
@@ -103,8 +103,13 @@ impl<T: Row> Changes<T> {
         self
     }
 
-    /// Waits for the next change. A row that cannot be decoded as `T` gives [`Error::Decode`](crate::Error::Decode), and the watch
-    /// continues. After any other error, returns `None`.
+    /// Reports a row that cannot be decoded as [`Change::Delete`], instead of as an error.
+    pub fn skip_invalid(self) -> Self {
+        self.map_inner(KvChanges::skip_invalid)
+    }
+
+    /// Waits for the next change. A row that cannot be decoded as `T` gives [`Error::Decode`], and the watch
+    /// continues. After any other error, such as a value that its registered schema does not decode, returns `None`.
     pub async fn next(&mut self) -> Option<Result<Change<T>>> {
         if self.has_failed {
             return None;
@@ -113,8 +118,10 @@ impl<T: Row> Changes<T> {
             self.has_failed = true;
             return Some(Err(error));
         }
+        let skip_invalid = self.changes.skip_invalid;
         let change = loop {
             let passed = match (self.changes.next().await?, &mut self.filter) {
+                (Ok(change), Some(filter)) if skip_invalid => Ok(filter.pass_skipping_invalid(change)),
                 (Ok(change), Some(filter)) => filter.pass(change),
                 (change, _) => change.map(Some),
             };
@@ -126,10 +133,16 @@ impl<T: Row> Changes<T> {
             }
         };
         Some(match change {
-            KvChange::Put(row) => stored::decode(&row.key, &row.value).map(|read| Change::Put {
-                row: read,
-                revision: row.revision,
-            }),
+            KvChange::Put(KvRow {
+                key, value, revision, ..
+            }) => match stored::decode(&key, &value) {
+                Err(Error::Decode { .. }) if skip_invalid => Ok(Change::Delete {
+                    key: String::from_utf8_lossy(&key).into_owned(),
+                    revision,
+                    expired: false,
+                }),
+                decoded => decoded.map(|row| Change::Put { row, revision }),
+            },
             KvChange::Delete { key, revision, expired } => Ok(Change::Delete {
                 key: String::from_utf8_lossy(&key).into_owned(),
                 revision,

@@ -76,9 +76,17 @@ impl Table {
     }
 
     /// Ignores the filter, because there is no network traffic to save.
-    pub(crate) async fn watch(&self, from: &From, prefix: &[u8], _filter: Option<&Find>) -> Result<Watch> {
+    pub(crate) async fn watch(
+        &self,
+        from: &From,
+        prefix: &[u8],
+        _filter: Option<&Find>,
+        skip_invalid: bool,
+    ) -> Result<Watch> {
+        let mut watch = self.topic.watch(from, prefix).await?;
+        watch.skip_invalid = skip_invalid;
         Ok(Watch {
-            watch: self.topic.watch(from, prefix).await?,
+            watch,
             _db: self.db.clone(),
         })
     }

@@ -34,7 +34,13 @@ pub(crate) struct Watch {
 }
 
 impl Table {
-    pub(crate) async fn watch(&self, from: &From, prefix: &[u8], filter: Option<&Find>) -> Result<Watch> {
+    pub(crate) async fn watch(
+        &self,
+        from: &From,
+        prefix: &[u8],
+        filter: Option<&Find>,
+        skip_invalid: bool,
+    ) -> Result<Watch> {
         // Create the table if it does not exist.
         self.post(TableBody::default()).await?;
         let (sender, events) = mpsc::channel(MAX_QUEUED_EVENTS);
@@ -44,8 +50,9 @@ impl Table {
             path: format!(
                 "{}?watch&prefix={prefix}{}",
                 self.path(),
-                filter.and_then(filter_params).unwrap_or_default()
+                if skip_invalid { "&skip_invalid" } else { "" }
             ),
+            filter: filter.and_then(filter_params).unwrap_or_default(),
             from: from.clone(),
             sender,
         };
@@ -93,6 +100,8 @@ impl Watch {
 struct Listener {
     pool: Arc<Pool>,
     path: String,
+    /// The parameters of the condition. The caller applies it too, so they only save traffic.
+    filter: String,
     from: From,
     sender: mpsc::Sender<Result<WatchEvent>>,
 }
@@ -103,7 +112,7 @@ enum Disconnect {
     Dropped,
     /// A retriable failure.
     Broken(Error),
-    /// The broker rejected the watch, or sent an invalid event.
+    /// The broker rejected or failed the watch, or sent an invalid event.
     Fatal(Error),
 }
 
@@ -118,6 +127,11 @@ impl Listener {
             };
             let error = match ended {
                 Disconnect::Dropped => return,
+                // If only the condition fails on the row, the caller reports it and continues.
+                Disconnect::Fatal(Error::Decode { .. }) if !self.filter.is_empty() => {
+                    self.filter.clear();
+                    continue;
+                }
                 Disconnect::Fatal(error) => error,
                 Disconnect::Broken(_) if last_data.elapsed() < RECONNECT_TIMEOUT => {
                     sleep(RECONNECT_BACKOFF).await;
@@ -138,7 +152,7 @@ impl Listener {
             From::Place(place) => format!("&from={place}"),
             From::Revision(revision) => format!("&from={revision}"),
         };
-        let request = HttpRequest::get(format!("{}{from}", self.path));
+        let request = HttpRequest::get(format!("{}{}{from}", self.path, self.filter));
         let response = match timeout(READ_TIMEOUT, self.pool.stream(&request)).await {
             Ok(Ok(response)) => response,
             Ok(Err(error)) => return Disconnect::Broken(error),

@@ -108,6 +108,13 @@ pub(crate) async fn decode_error_names_the_row(db: Weir) {
     );
     assert!(matches!(users.all().await, Err(Error::Decode { .. })));
     assert_eq!(ids(users.find(|u| u.age.lt(50)).skip_invalid()).await, ["ana", "old"]);
+    let watch = || users.watch().prefix("bo");
+    let failed = watch().with_current().next().await;
+    assert!(matches!(failed, Some(Err(Error::Decode { .. }))));
+    let mut skipping = watch().skip_invalid();
+    skipping.begin().await.unwrap();
+    raw.put("bo", r#"{"age":"young"}"#).await.unwrap();
+    assert!(matches!(skipping.next().await, Some(Ok(weir::Change::Delete { .. }))));
     for value in ["[1]", "not JSON", ""] {
         let refused = raw.put("di", value).await;
         assert!(matches!(refused, Err(Error::Invalid { .. })), "{value}: {refused:?}");

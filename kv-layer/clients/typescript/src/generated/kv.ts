@@ -88,6 +88,8 @@ export interface Query {
   scan: boolean;
   /** The fields that stand in the key and not in the value, such as `shop,number json`. */
   keyFields: string;
+  /** Leaves out the rows that cannot be decoded, instead of failing. A watch reports them as deleted. */
+  skipInvalid: boolean;
 }
 
 export interface FindRequest {
@@ -647,7 +649,7 @@ export const GetReply: MessageFns<GetReply> = {
 };
 
 function createBaseQuery(): Query {
-  return { table: "", where: "", args: [], prefix: Buffer.alloc(0), scan: false, keyFields: "" };
+  return { table: "", where: "", args: [], prefix: Buffer.alloc(0), scan: false, keyFields: "", skipInvalid: false };
 }
 
 export const Query: MessageFns<Query> = {
@@ -669,6 +671,9 @@ export const Query: MessageFns<Query> = {
     }
     if (message.keyFields !== "") {
       writer.uint32(50).string(message.keyFields);
+    }
+    if (message.skipInvalid !== false) {
+      writer.uint32(56).bool(message.skipInvalid);
     }
     return writer;
   },
@@ -734,6 +739,14 @@ export const Query: MessageFns<Query> = {
             message.keyFields = reader.string();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.skipInvalid = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -757,6 +770,7 @@ export const Query: MessageFns<Query> = {
     message.prefix = object.prefix ?? Buffer.alloc(0);
     message.scan = object.scan ?? false;
     message.keyFields = object.keyFields ?? "";
+    message.skipInvalid = object.skipInvalid ?? false;
     return message;
   },
 };
@@ -2482,4 +2496,4 @@ export interface MessageFns<T> {
   fromPartial(object: DeepPartial<T>): T;
 }
 
-// Made of the kv.proto with SHA-256 5dca4e0417af022dee6029a39205f2c74dab94092db65f8f88c6eacda38d9068
+// Made of the kv.proto with SHA-256 f65d6ea4cfc787bfdac2eac99615574696b57daa1719b2a252c2b8a93605d5e6

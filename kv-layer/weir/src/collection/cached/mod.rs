@@ -126,7 +126,7 @@ impl<T: Row> Cached<T> {
         if watcher.as_ref().is_none_or(should_restart) {
             let work = BackgroundTask::start(
                 "weir-cache",
-                invalidate_on_changes(self.rows.kv.watch(), self.cache.clone()),
+                invalidate_on_changes(self.rows.kv.watch().skip_invalid(), self.cache.clone()),
             );
             *watcher = work.ok().map(|work| (Instant::now(), work));
         }
