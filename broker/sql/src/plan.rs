@@ -209,7 +209,7 @@ impl OpenTables<'_> {
                 if schema.sampling == Sampling::None {
                     schema = TopicSchema::load(&*table.source, &table.schemas, &table.topic, Sampling::Cached).await?;
                 }
-                if schema.has_sampled_field("key") {
+                if schema.has_undeclared_field("key") {
                     return Ok(true);
                 }
             }

@@ -195,6 +195,43 @@ fn an_undecodable_row_fails_a_query_unless_it_is_skipped() {
 }
 
 #[test]
+fn a_quoted_number_fails_a_comparison_with_every_plan() {
+    let weir = start(&[]);
+    weir.ok(&["kv", "create", "plain"], "");
+    weir.ok(&["kv", "create", "indexed", "-p", "2", "-c", "kv.indexes=age"], "");
+    let rows = r#"a:{"age":31}
+b:{"age":100}
+c:{"age":7}
+odd:{"age":"44"}
+e:{"age":"n/a"}
+f:{}
+"#;
+    for table in ["plain", "indexed"] {
+        weir.ok(&["produce", table, "-K", ":"], rows);
+        for output in ["limit=5", "count", "sum=age", "order=age&limit=1"] {
+            let failed = http(&weir, &format!("GET /kv/{table}?where=age%3E18&{output}"), &[], "");
+            let names_cause = failed.body.contains("row 'odd'") && failed.body.contains("field age");
+            assert!(failed.status >= 400 && names_cause, "{table} {output}: {}", failed.body);
+        }
+        let count = |condition, more| query(&weir, table, condition, &format!("&count{more}"))["count"].clone();
+        assert_eq!(count("age > 50", ""), 1);
+        assert_eq!(count("age in (44, '44')", ""), 1);
+        assert_eq!(count("age != 44", "&skip_invalid"), 5);
+        assert_eq!(count("age != 44", "&as_stored"), 6);
+
+        let scan = ["kv", "scan", table, "--where", "age > 18", "--order", "age"];
+        let failed = weir.cli(&scan);
+        assert!(
+            failed.code != Some(0) && failed.err.contains("row 'odd'"),
+            "{}",
+            failed.err
+        );
+        let found = weir.ok(&[&scan[..], &["--skip-invalid"]].concat(), "");
+        assert_eq!(found.lines().map(|line| &line[..1]).collect::<String>(), "ab");
+    }
+}
+
+#[test]
 fn scan_pages_through_sort_values_that_no_url_holds() {
     let weir = start(&[]);
     for (key, end) in ('a'..='f').zip((0..6).rev()) {

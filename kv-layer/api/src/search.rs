@@ -75,6 +75,7 @@ impl Search {
                     limit = Some(rows.ok_or_else(|| invalid(&format!("a number from 1 to {MAX_ROWS}")))?);
                 }
                 "scan" => find.scan = is_set()?,
+                "as_stored" => find.as_stored = is_set()?,
                 "all" if is_set()? => output = Output::All,
                 "count" if is_set()? => output = Output::Count,
                 "stats" if is_set()? => output = Output::Stats,
@@ -131,6 +132,7 @@ impl Search {
             },
             most_bytes: PAGE_BYTES,
             skip_invalid: summary.skip_invalid,
+            as_stored: find.as_stored,
             ..keyed
         };
         Ok(Search {
@@ -173,6 +175,7 @@ impl Search {
         let (condition, arguments) = find.condition.with_arguments();
         let mut params = vec![("where", condition), ("scan", find.scan.to_string())];
         params.extend(arguments.iter().map(|argument| ("arg", argument.to_string())));
+        params.extend(find.as_stored.then(|| ("as_stored", "true".to_owned())));
         let output = if find.order.is_empty() {
             params.push(("all", "true".to_owned()));
             Output::All
@@ -201,7 +204,8 @@ impl Search {
     /// One page of the rows that this query selects.
     pub fn page(&self, after: Option<&Cursor>, limit: usize) -> Result<Self> {
         let kept = self.params.iter();
-        let kept = kept.filter(|(name, _)| ["where", "arg", "order", "key", "skip_invalid"].contains(&name.as_str()));
+        let kept = kept
+            .filter(|(name, _)| ["where", "arg", "order", "key", "skip_invalid", "as_stored"].contains(&name.as_str()));
         let mut params: Vec<_> = kept.cloned().collect();
         params.push(("scan".to_owned(), self.find.scan.to_string()));
         params.push(("limit".to_owned(), limit.min(MAX_ROWS).to_string()));
@@ -265,7 +269,7 @@ fn summary_columns<'s>(summary: &'s mut Summary, name: &str) -> Result<&'s mut V
         None if name == "group" || name == "distinct" => Ok(&mut summary.group),
         None => Err(Error::invalid(format!(
             "unknown parameter '{name}'; a query accepts where, arg, order, prefix, key, limit, after, scan, all, count, select, \
-             group, distinct, sum, avg, min, max, skip_invalid, sample, explain, seen, stats and columns"
+             group, distinct, sum, avg, min, max, skip_invalid, as_stored, sample, explain, seen, stats and columns"
         ))),
     }
 }

@@ -142,6 +142,11 @@ pub fn ranges(test: &Test) -> Vec<Range<Vec<u8>>> {
     }
 }
 
+/// The entries of the strings that start with `-` or a digit, which include all that spell a number.
+pub(crate) fn numeric_strings() -> Range<Vec<u8>> {
+    vec![TAG_TEXT, b'-']..vec![TAG_TEXT, b'9' + 1]
+}
+
 /// The entries of all strings with this prefix. A time among them can sort on the day before or after its date.
 fn prefix_range(prefix: &str) -> Range<Vec<u8>> {
     let range = sort_text_range(prefix);

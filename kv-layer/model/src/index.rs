@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::str::FromStr;
 
 use crate::columns::Columns;
-use crate::condition::Lexer;
+use crate::condition::{Lexer, QuotedTest};
 use crate::{Condition, Error, ExtendedTest, FieldPath, Found, Picker, Result, Test, Value, encode};
 
 /// Maximum number of index entries for one row. A row whose arrays would produce more is instead a candidate in every
@@ -33,6 +33,8 @@ pub struct Index {
 pub struct Lookup {
     /// Sorted, disjoint ranges. Every matching row has an entry in one of them.
     pub ranges: Vec<Range<Vec<u8>>>,
+    /// More ranges, which can overlap. A row has an entry in one of them if only quotes keep it from having one in `ranges`.
+    pub quoted: Vec<Range<Vec<u8>>>,
     /// The number of leading index fields that the lookup constrains.
     pub fields: usize,
     /// The number of leading fields constrained by equality. More of them make the lookup more selective.
@@ -265,7 +267,7 @@ impl Index {
             return None;
         }
         let tests = key_tests(condition);
-        let (mut begin, mut known) = (Vec::new(), 0);
+        let (mut begin, mut known, mut quoted) = (Vec::new(), 0, Vec::new());
         for field in &self.fields {
             let of_field = || {
                 tests
@@ -273,6 +275,9 @@ impl Index {
                     .filter(|(tested, ..)| *tested == field)
                     .map(|(_, test)| &**test)
             };
+            let within = |range: Range<Vec<u8>>| [&begin[..], &range.start].concat()..[&begin[..], &range.end].concat();
+            let unquoted = of_field().filter_map(|test| QuotedTest::new(field, test));
+            quoted.extend(unquoted.flat_map(|test| test.ranges()).map(within));
             let value = of_field().find_map(|test| match test {
                 Test::Eq(value) | Test::Has(value) => Some(Found::from(value)),
                 Test::IsNull => Some(Found::Null),
@@ -293,9 +298,9 @@ impl Index {
             let Some(ranges) = ranges.reduce(|one, other| intersect(&one, &other)) else {
                 break;
             };
-            let within = |range: Range<Vec<u8>>| [&begin[..], &range.start].concat()..[&begin[..], &range.end].concat();
             return Some(Lookup {
                 ranges: ranges.into_iter().map(within).collect(),
+                quoted,
                 fields: known + 1,
                 known,
                 begin,
@@ -303,6 +308,7 @@ impl Index {
         }
         (known > 0).then(|| Lookup {
             ranges: vec![encode::beginning_with(begin.clone())],
+            quoted,
             fields: known,
             known,
             begin,

@@ -25,8 +25,10 @@ pub struct Find {
     pub after: Option<Cursor>,
     /// Allows a full scan of a large table.
     pub scan: bool,
-    /// Skip rows that cannot be decoded, instead of failing.
+    /// Skip rows that cannot be decoded or compared, instead of failing.
     pub skip_invalid: bool,
+    /// A string never matches a number or a boolean. Otherwise the query fails where that decides its result.
+    pub as_stored: bool,
 }
 
 impl Find {
@@ -43,6 +45,7 @@ impl Find {
             after: None,
             scan: false,
             skip_invalid: false,
+            as_stored: false,
         }
     }
 
@@ -152,6 +155,7 @@ pub trait Shape {
 pub struct Matcher<S> {
     filter: Filter,
     needs_fields: bool,
+    as_stored: bool,
     shape: S,
 }
 
@@ -161,7 +165,16 @@ impl<S: Shape> Matcher<S> {
         Matcher {
             filter: Filter::new(condition),
             needs_fields: *condition != Condition::All,
+            as_stored: false,
             shape,
+        }
+    }
+
+    /// Compiles the condition of a query.
+    pub fn for_query(find: &Find, shape: S) -> Self {
+        Matcher {
+            as_stored: find.as_stored,
+            ..Matcher::new(&find.condition, shape)
         }
     }
 
@@ -207,8 +220,9 @@ impl<S: Shape> Matcher<S> {
         };
         // Use the fast path only if the shape returned the validated bytes themselves.
         let holds = match is_valid && std::ptr::eq(&*json, value) {
+            _ if self.as_stored && self.needs_fields => self.filter.holds(&json),
             true => self.filter.matches_valid_json(value),
-            false => self.filter.holds(&json),
+            false => self.filter.matches(&json),
         };
         Ok(holds.map_err(decode_error)?.then_some(json))
     }

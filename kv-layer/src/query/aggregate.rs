@@ -57,7 +57,7 @@ impl Topic {
 
     /// All rows, if the query has to read them all and can use their values as they are stored.
     async fn full_scan_blocks(&self, find: &Find, shape: &AsStored) -> Result<Option<Blocks>> {
-        let is_whole = find.limit.is_none() && find.after.is_none() && shape.is_plain_json();
+        let is_whole = find.limit.is_none() && find.after.is_none() && !find.as_stored && shape.is_plain_json();
         match is_whole && matches!(self.plan(find, false).await?, Plan::FullScan) {
             true => self.scan_row_blocks(usize::MAX).await,
             false => Ok(None),
@@ -82,7 +82,7 @@ impl Topic {
             }
             return Ok(());
         }
-        let matcher = Matcher::new(&find.condition, shape);
+        let matcher = Matcher::for_query(find, shape);
         let mut matches = self.matches(&find, &matcher).await?;
         for _ in 0..find.limit.unwrap_or(usize::MAX) {
             let Some(row) = matches.next().await? else { break };

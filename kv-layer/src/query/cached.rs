@@ -40,7 +40,7 @@ impl Topic {
         let keys = index.record_keys(&find.condition).unwrap_or_default();
         let kind = IndexKind::for_index_fields(&index);
         let tables = self.readable_tables().await?;
-        let matcher = Matcher::new(&find.condition, AsStored::new(self.values(), find.in_key.clone()));
+        let matcher = Matcher::for_query(&find, AsStored::new(self.values(), find.in_key.clone()));
         let (mut rows, mut budget) = (Vec::new(), ReadBudget::default());
         for table in tables.iter() {
             let Some(candidates) = table.search_cached(&kind, &lookup.ranges, &keys, &mut budget) else {

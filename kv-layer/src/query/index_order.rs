@@ -1,7 +1,8 @@
 //! Reads the first rows of an order from an index in that order, and stops early.
 
-use model::{Error, Find, Matcher, Rank, Ranking, Result, Shape, encode};
+use model::{Error, Find, Lookup, Matcher, Rank, Ranking, Result, Shape, encode};
 
+use super::filter::{Candidates, Matches};
 use super::plan::IndexOrder;
 use super::top_n::TopN;
 use super::{YieldBudget, match_row};
@@ -18,6 +19,17 @@ impl Topic {
         ranking: &Ranking,
         sorted: &mut TopN<'_, S::Row>,
     ) -> Result<()> {
+        // The rows that fail the query because of quotes lie outside the ordered range.
+        if !find.as_stored && !plan.lookup.quoted.is_empty() {
+            let quoted = Lookup {
+                ranges: plan.lookup.quoted.clone(),
+                ..Lookup::default()
+            };
+            let rows = self.search(&plan.index, &quoted, &find.condition).await?;
+            Matches::new(Candidates::Rows(rows), matcher, find)
+                .count(u64::MAX)
+                .await?;
+        }
         let after = find.after.as_ref().map(|after| ranking.rank_of(after)).transpose()?;
         let is_after_cursor = |rank: &Rank| after.as_ref().is_none_or(|after| ranking.compare(rank, after).is_gt());
         // Skip the entries before the cursor.

@@ -77,7 +77,7 @@ impl Topic {
             return Ok(self.page(find, shape).await?.rows);
         }
         let find = &*self.typed(find);
-        let matcher = Matcher::new(&find.condition, shape);
+        let matcher = Matcher::for_query(find, shape);
         let mut matches = self.matches(find, &matcher).await?;
         let (mut rows, limit) = (Vec::new(), find.limit.unwrap_or(usize::MAX));
         while rows.len() < limit
@@ -92,7 +92,7 @@ impl Topic {
     pub async fn page<S: Shape>(&self, find: &Find, shape: S) -> Result<Page<S::Row>> {
         let find = &*self.typed(find);
         let order = shape.whole_order(&find.order);
-        let matcher = Matcher::new(&find.condition, shape).sorted_by(&order);
+        let matcher = Matcher::for_query(find, shape).sorted_by(&order);
         let ranking = Ranking::of(find, order, self.key_format().await?)?;
         let after = find.after.as_ref().map(|after| ranking.rank_of(after)).transpose()?;
         let plan = self.plan(find, true).await?;
@@ -161,13 +161,13 @@ impl Topic {
         if find.condition == Condition::All && find.prefix.is_empty() {
             return Ok(self.len().await?.min(limit));
         }
-        let matcher = Matcher::new(&find.condition, shape);
+        let matcher = Matcher::for_query(find, shape);
         self.matches(find, &matcher).await?.count(limit).await
     }
 
     async fn count_after<S: Shape>(&self, find: &Find, shape: S, after: &Cursor, limit: u64) -> Result<u64> {
         let order = shape.whole_order(&find.order);
-        let matcher = Matcher::new(&find.condition, shape).sorted_by(&order);
+        let matcher = Matcher::for_query(find, shape).sorted_by(&order);
         let ranking = Ranking::of(find, order, self.key_format().await?)?;
         let after = ranking.rank_of(after)?;
         let (mut matches, mut count) = (self.matches(find, &matcher).await?, 0);

@@ -85,7 +85,12 @@ impl Plan {
             return Plan::InOrder(in_order);
         }
         match best {
-            Some((index, lookup)) => Plan::Index(index, lookup),
+            Some((index, mut lookup)) => {
+                if !find.as_stored {
+                    lookup.ranges.append(&mut lookup.quoted);
+                }
+                Plan::Index(index, lookup)
+            }
             // A query for all rows needs no key index: they are sorted after the scan.
             None if !find.prefix.is_empty() || (is_page && is_key_ordered(find) && is_paged(find)) => Plan::KeyOrder,
             None => Plan::FullScan,

@@ -88,7 +88,7 @@ pub(super) async fn open_row_source(topic: &Topic, search: &Search, shape: AsSto
         RowSource::Unfiltered(topic.scan_for(limit).await?)
     } else {
         let find = topic.typed(&search.find);
-        let matcher = Arc::new(Matcher::new(&find.condition, shape));
+        let matcher = Arc::new(Matcher::for_query(&find, shape));
         let mut matches = topic.matches(&find, matcher).await?;
         match is_full_scan && matches.blocks().is_none() {
             true => RowSource::Unfiltered(topic.scan_for(limit).await?),

@@ -95,7 +95,7 @@ impl<'a> Binder<'a> {
         let column = &origin.table.columns[origin.index];
         self.references.push(origin);
         self.note_use(&named.value);
-        // Only a sample shows whether a field has the name of a built-in column.
+        // A sample shows whether a field has the name of a built-in column. The scan checks the other rows.
         match column.part {
             RecordPart::Field(..) => {}
             _ if named.name.starts_with('_') => {}

@@ -53,7 +53,11 @@ impl TopicTable {
     }
 
     pub(super) async fn read_rows(&self, find: Find) -> Result<Chunks> {
-        let find = Box::new(Find { scan: true, ..find });
+        let find = Box::new(Find {
+            scan: true,
+            as_stored: true,
+            ..find
+        });
         if find.condition == Condition::All && find.order.is_empty() {
             return self.source.read(&self.topic, Wanted::Rows(find)).await;
         }

@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 use super::convert::{Failure, build_array, build_value, json_text};
 use super::fields::{FieldLocator, Located};
 use super::prefilter::{self, Prefilter};
-use super::{FieldType, RecordPart, TopicTable};
+use super::{FieldType, Kind, RecordPart, TopicTable};
 use crate::pushdown::SkippedRows;
 use crate::{Fault, Record, Records, Result, json};
 
@@ -36,6 +36,8 @@ pub(crate) struct Decoder {
     /// Those of them that are JSON fields, in the order of the locator's slots.
     fields: Vec<usize>,
     locator: FieldLocator,
+    /// The quoted names of the built-in columns among them, unless a field is known to have that name.
+    builtin_names: Vec<String>,
 }
 
 /// A condition that cannot fail, and the columns that it reads.
@@ -73,7 +75,13 @@ impl Decoder {
             _ => None,
         });
         let (fields, paths): (Vec<_>, Vec<_>) = fields.unzip();
+        let builtins = columns.iter().map(|at| &relation.columns[*at]).filter(|it| {
+            let is_taken = it.name.starts_with('_') || relation.fields.has_undeclared_field(&it.name);
+            !matches!(it.part, RecordPart::Field(..)) && !is_taken && !relation.fields.is_strict()
+        });
+        let builtin_names = builtins.map(|it| format!("\"{}\"", it.name)).collect();
         Decoder {
+            builtin_names,
             locator: FieldLocator::new(&paths, relation.topic.has_json_rows),
             schema: relation.schema_of(projection),
             projection: projection.to_vec(),
@@ -92,6 +100,7 @@ impl Decoder {
             Records::Owned(records) => rows.records.extend(records),
             Records::Shared(shared) => rows.shared = shared.rows(),
         }
+        self.check_builtin_names(rows.values())?;
         let rows = prefilter::apply_best(prefilters, rows);
         let all = Vec::from_iter(0..rows.len());
         let chunk = Chunk {
@@ -143,7 +152,8 @@ impl Decoder {
     /// Decodes a few rows of a table without the filter. Returns `None` if a value grows much or does not fit its column.
     pub(crate) fn try_decode_values(&self, records: &[Record]) -> Option<Vec<Vec<values::Value>>> {
         let fields = (self.locator).locate(records.iter().map(|it| it.value.as_deref().unwrap_or_default()));
-        if !fields.undecodable.is_empty() {
+        let stored = records.iter().filter_map(|it| it.value.as_deref());
+        if !fields.undecodable.is_empty() || self.check_builtin_names(stored).is_err() {
             return None;
         }
         let text =
@@ -165,6 +175,24 @@ impl Decoder {
             rows.push(row);
         }
         Some(rows)
+    }
+
+    /// Restarts the query if a row has a field that the sample lacks, and that a built-in column would hide.
+    fn check_builtin_names<'r>(&self, rows: impl Iterator<Item = &'r [u8]>) -> Result<()> {
+        if self.builtin_names.is_empty() {
+            return Ok(());
+        }
+        for row in rows.filter(|row| row.trim_ascii_start().starts_with(b"{")) {
+            let text = str::from_utf8(row).unwrap_or_default();
+            for quoted in self.builtin_names.iter().filter(|it| text.contains(it.as_str())) {
+                let name = quoted.trim_matches('"');
+                if let Some(value) = json::get_field(text, name) {
+                    let of = FieldType::Inferred(Kind::Null);
+                    return Err(self.relation.report_mismatch(&[name.to_owned()], of, value, None));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Reading the fields of an undecodable record as NULL would leave it out of sums and conditions.

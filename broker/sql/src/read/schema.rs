@@ -120,8 +120,11 @@ impl TopicSchema {
         }
     }
 
-    pub(crate) fn has_sampled_field(&self, name: &str) -> bool {
-        (self.sample.as_ref()).is_some_and(|it| it.schema.get(&[name.to_owned()]).is_some())
+    /// Whether the sample has this field, or a query has found it in another row.
+    pub(crate) fn has_undeclared_field(&self, name: &str) -> bool {
+        let path = [name.to_owned()];
+        (self.sample.as_ref()).is_some_and(|it| it.schema.get(&path).is_some())
+            || self.mismatches.iter().any(|it| it.path == path)
     }
 
     pub(crate) fn is_strict(&self) -> bool {

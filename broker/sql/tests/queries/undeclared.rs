@@ -188,6 +188,14 @@ async fn a_name_of_both_a_field_and_a_built_in_column_is_an_error() {
             .declare("n integer"),
     );
     assert_fails(&declared, &["select n from t where key = 'own'"], "is both a field").await;
+    for columns in ["", "n integer"] {
+        let values = std::iter::repeat_n(r#"{"n":1,"a":{"key":2}}"#, 1_500).chain([r#"{"key":"own"}"#]);
+        let mut unsampled = Memory::default().table("t", "", values);
+        if !columns.is_empty() {
+            unsampled = unsampled.declare(columns);
+        }
+        assert_fails(&Arc::new(unsampled), &["select max(key) from t"], "is both a field").await;
+    }
     assert_fails(&source, &["select key from (select * from log) x"], "does not exist").await;
     let query = "select key_, _key, timestamp_, value ->> 'key', offset from log";
     assert_eq!(

@@ -107,8 +107,10 @@ impl<'s> Groups<'s> {
     where
         's: 'r,
     {
-        if !self.filter.matches_fields(found) {
-            return Ok(());
+        match self.filter.matches_fields(found) {
+            Ok(true) => {}
+            Err(error) if !self.summary.skip_invalid => return Err(error.into_decode_error(key)),
+            _ => return Ok(()),
         }
         let first = found.len() - self.columns.len();
         let values = &mut found[first..];

@@ -2,9 +2,9 @@
 
 use std::cmp::Ordering;
 
-use super::{Condition, ExtendedTest, FieldPath, Found, Picker, Test, Value};
+use super::{Condition, ExtendedTest, FieldPath, Found, Picker, QuotedTest, Test, Value};
 use crate::typed::TypedTest;
-use crate::{Number, Result, instant};
+use crate::{Error, Result, instant};
 
 /// A condition compiled for evaluation on many rows.
 #[derive(Debug, Clone)]
@@ -12,6 +12,9 @@ pub struct Filter {
     picker: Picker,
     root: CompiledCondition,
 }
+
+/// A stored value that fails a test only because of quotes.
+type Ambiguous<'f, 'r> = (&'f FieldPath, &'f Found<'r>);
 
 /// Mirrors [`Condition`], but refers to each field by its slot in the extracted values.
 #[derive(Debug, Clone)]
@@ -21,6 +24,8 @@ enum CompiledCondition {
     /// A test of a path with `[]`.
     AnyElement(usize, Test),
     Typed(usize, Box<TypedTest>),
+    /// A `Test` or `AnyElement` whose result can depend on quotes.
+    Quoted(usize, Box<(CompiledCondition, QuotedTest, FieldPath)>),
     And(Vec<CompiledCondition>),
     Or(Vec<CompiledCondition>),
     Not(Box<CompiledCondition>),
@@ -44,10 +49,15 @@ impl Filter {
         }
     }
 
-    /// Evaluates the condition on a row's JSON. Fails if the row is not a JSON object.
+    /// Evaluates the condition on the values as they are stored. Fails if the row is not a JSON object.
     pub fn holds(&self, row: &[u8]) -> Result<bool> {
         let found = self.picker.pick(row)?;
         Ok(self.root.evaluate(&found))
+    }
+
+    /// Like [`Filter::holds`], but also fails if the result depends on quotes, as `age > 18` does for `"44"`.
+    pub fn matches(&self, row: &[u8]) -> Result<bool> {
+        self.matches_fields(&self.picker.pick(row)?)
     }
 
     /// Like [`Filter::holds`], but `None` if the result depends on a value of the wrong type, such as `"1000"` in `n > 5`.
@@ -55,12 +65,12 @@ impl Filter {
         Ok(self.root.decide(&self.picker.pick(row)?))
     }
 
-    /// Like [`Filter::holds`], but faster, for a row that is known to be a valid JSON object.
+    /// Like [`Filter::matches`], but faster, for a row that is known to be a valid JSON object.
     pub(crate) fn matches_valid_json<'r>(&self, row: &'r [u8]) -> Result<bool> {
         let holds = |found: &mut [Found<'r>]| {
             self.picker
                 .extract_trusted(row, found)
-                .map(|()| self.root.evaluate(found))
+                .and_then(|()| self.matches_fields(found))
         };
         match self.picker.field_count() {
             1 => holds(&mut [Found::Null]),
@@ -74,9 +84,23 @@ impl Filter {
     }
 
     /// Whether a row matches, given what [`Filter::picker`] has extracted from it.
-    pub(crate) fn matches_fields(&self, found: &[Found<'_>]) -> bool {
-        self.root.evaluate(found)
+    #[inline]
+    pub(crate) fn matches_fields(&self, found: &[Found<'_>]) -> Result<bool> {
+        self.root.check(found).map_err(ambiguity_error)
     }
+}
+
+#[cold]
+fn ambiguity_error((field, found): Ambiguous<'_, '_>) -> Error {
+    let (stored, operand) = match found {
+        Found::Text(_) => ("the string ", "a value without quotes"),
+        _ => ("", "a string"),
+    };
+    Error::invalid(format!(
+        "field {field} is {stored}{:.60}, but the condition compares it with {operand}: correct the condition, or declare the \
+         field's type with `weir kv columns`",
+        found.to_json_text()
+    ))
 }
 
 fn compile(condition: &Condition, fields: &[&FieldPath]) -> CompiledCondition {
@@ -88,10 +112,13 @@ fn compile(condition: &Condition, fields: &[&FieldPath]) -> CompiledCondition {
             if let Some(typed) = TypedTest::new(field, test) {
                 return CompiledCondition::Typed(slot, Box::new(typed));
             }
-            let test = prepare_operands(test.clone());
-            match field.has_lists() && !test.is_full_text() {
-                true => CompiledCondition::AnyElement(slot, test),
-                false => CompiledCondition::Test(slot, test),
+            let plain = match field.has_lists() && !test.is_full_text() {
+                true => CompiledCondition::AnyElement(slot, prepare_operands(test.clone())),
+                false => CompiledCondition::Test(slot, prepare_operands(test.clone())),
+            };
+            match QuotedTest::new(field, test) {
+                Some(quoted) => CompiledCondition::Quoted(slot, Box::new((plain, quoted, field.clone()))),
+                None => plain,
             }
         }
         Condition::And(parts) => CompiledCondition::And(nodes(parts)),
@@ -109,10 +136,36 @@ impl CompiledCondition {
                 matches!(&found[*slot], Found::List(elements) if elements.iter().any(|one| satisfies_predicate(test, one)))
             }
             CompiledCondition::Typed(slot, test) => test.passes(&found[*slot]),
+            CompiledCondition::Quoted(_, test) => test.0.evaluate(found),
             CompiledCondition::And(parts) => parts.iter().all(|part| part.evaluate(found)),
             CompiledCondition::Or(parts) => parts.iter().any(|part| part.evaluate(found)),
             CompiledCondition::Not(inner) => !inner.evaluate(found),
         }
+    }
+
+    /// An ambiguous test is an error only if the other tests do not decide the result.
+    fn check<'f, 'r>(&'f self, found: &'f [Found<'r>]) -> Result<bool, Ambiguous<'f, 'r>> {
+        let (parts, decisive) = match self {
+            CompiledCondition::And(parts) => (parts, false),
+            CompiledCondition::Or(parts) => (parts, true),
+            CompiledCondition::Not(inner) => return inner.check(found).map(|holds| !holds),
+            CompiledCondition::Quoted(slot, test) => {
+                let (plain, quoted, field) = &**test;
+                return match plain.evaluate(found) {
+                    true => Ok(true),
+                    false => quoted.find(&found[*slot]).map_or(Ok(false), |it| Err((field, it))),
+                };
+            }
+            _ => return Ok(self.evaluate(found)),
+        };
+        let mut result = Ok(!decisive);
+        for part in parts {
+            match part.check(found) {
+                Ok(holds) if holds == decisive => return Ok(decisive),
+                outcome => result = result.and(outcome),
+            }
+        }
+        result
     }
 
     /// Three-valued logic, as in SQL.
@@ -133,6 +186,8 @@ impl CompiledCondition {
             CompiledCondition::Or(parts) => combine(parts, true),
             CompiledCondition::Not(inner) => inner.decide(found).map(|holds| !holds),
             _ if self.evaluate(found) => Some(true),
+            CompiledCondition::Quoted(slot, test) if test.1.find(&found[*slot]).is_some() => None,
+            CompiledCondition::Quoted(_, test) => test.0.decide(found),
             CompiledCondition::Test(slot, test) if has_wrong_type(test, &found[*slot]) => None,
             CompiledCondition::Typed(slot, test) if test.is_misfit(&found[*slot]) => None,
             _ => Some(false),
@@ -140,20 +195,12 @@ impl CompiledCondition {
     }
 }
 
-/// Whether a value cannot be ordered against the test's bound, or differs from its operand only in being quoted.
+/// Whether a value cannot be ordered against the test's bound.
 fn has_wrong_type(test: &Test, found: &Found<'_>) -> bool {
     let is_unordered =
         |bound: &Value| !matches!(found, Found::Null) && found.type_rank() != Found::from(bound).type_rank();
-    let is_quoted = |operand: &Value| match (found, operand) {
-        (Found::Text(text), Value::Number(number)) => Number::parse(text).as_ref() == Some(number),
-        (Found::Number(number), Value::Text(text)) => Number::parse(text).as_ref() == Some(number),
-        (Found::Text(text), Value::Bool(bool)) => text.parse::<bool>() == Ok(*bool),
-        _ => false,
-    };
     match test {
         Test::Lt(bound) | Test::Lte(bound) | Test::Gt(bound) | Test::Gte(bound) => is_unordered(bound),
-        Test::Eq(operand) => is_quoted(operand),
-        Test::OneOf(operands) => operands.iter().any(is_quoted),
         _ => matches!(test.extended(), Some(ExtendedTest::Between(low, _)) if is_unordered(low)),
     }
 }

@@ -1,6 +1,6 @@
 //! Row predicates: the argument of `find` in Rust, and of `where` in HTTP and the CLI.
 //!
-//! Conditions use two-valued logic; the result is never unknown:
+//! Conditions use two-valued logic:
 //!
 //! - A missing field is `null`.
 //! - `city = null` is the same as `city is null`.
@@ -8,6 +8,7 @@
 //!   them.
 //! - `<`, `<=`, `>` and `>=` compare only two numbers, two strings or two booleans. With `null` or mismatched types
 //!   they are false, just as they match no row in SQL.
+//! - A query fails at a row that would match, or no longer match, if `"44"` were `44` or `"true"` were `true`.
 //! - Numbers compare exactly. Strings compare bytewise, except that ranges compare ISO 8601 times as instants.
 //! - `not` matches exactly the rows that its operand does not match.
 //! - A test on a path with `[]`, such as `items[].sku`, is true if any element passes it. `matches` treats all elements
@@ -23,6 +24,7 @@ mod lexer;
 mod number;
 mod parse;
 mod pattern;
+mod quoted;
 mod value;
 
 #[cfg(test)]
@@ -41,6 +43,7 @@ pub(crate) use filter::{prepare_operands, satisfies_predicate};
 pub(crate) use lexer::Lexer;
 pub use number::Number;
 pub use pattern::Pattern;
+pub(crate) use quoted::QuotedTest;
 pub use value::Value;
 
 use crate::{Result, Words};
@@ -101,7 +104,7 @@ impl Condition {
         Condition::Test { field, test }
     }
 
-    /// Evaluates the condition on a row's JSON. To evaluate many rows, reuse a [`Filter`].
+    /// Evaluates the condition on the values as they are stored. To evaluate many rows, reuse a [`Filter`].
     pub fn holds(&self, row: &[u8]) -> Result<bool> {
         Filter::new(self).holds(row)
     }

@@ -114,7 +114,11 @@ fn holds(ty: &str, literal: &str, condition: &str) -> bool {
     let (text, arguments) = Condition::parse(condition, &[]).unwrap().with_arguments();
     let typed = Condition::parse(&text, &arguments).unwrap().typed(&columns);
     let holds = typed.holds(row.as_bytes()).unwrap();
-    assert_eq!(crate::Filter::new(&typed).matches_valid_json(row.as_bytes()), Ok(holds));
+    let filter = crate::Filter::new(&typed);
+    assert_eq!(
+        filter.matches_valid_json(row.as_bytes()),
+        filter.matches(row.as_bytes())
+    );
     let (plain, key) = (
         Index::over([typed.fields()[0].untyped()]),
         literal.trim_matches('\'').as_bytes(),

@@ -5,7 +5,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use model::{Column, Condition, Error, FieldPath, Find, Index, Measure, RawFields, Result, Summary, Test, Value};
+use model::{
+    Column, Condition, Error, FieldPath, Find, Index, Matcher, Measure, RawFields, Result, Summary, Test, Value,
+};
 use serde_json::value::RawValue;
 
 use super::row_decoding::untyped_shape;
@@ -13,8 +15,6 @@ use super::{Query, Row, key_fields, stored};
 use crate::backend::Table;
 
 const VERSION_FIELD: &str = "_version";
-/// A query converts this many older rows to see whether that changes the fields that it compares.
-const SAMPLED_ROWS: usize = 100;
 
 /// A row converted from an older version.
 pub struct Converted<T> {
@@ -125,6 +125,7 @@ pub(crate) async fn include_older_rows_if_any<T: Row>(condition: &Condition, row
 }
 
 /// Rejects a query whose condition or order uses a field that conversion changes, because the table compares stored rows.
+/// Converts every older row to find out.
 pub(super) async fn check_comparable<T: Row>(table: &Table, find: &Find) -> Result<()> {
     let Some(Column { field: version, .. }) = version_column::<T>() else {
         return Ok(());
@@ -138,8 +139,10 @@ pub(super) async fn check_comparable<T: Row>(table: &Table, find: &Find) -> Resu
     }
     for test in [Test::IsNull, Test::Lt(u64::from(T::STORED_VERSION).into())] {
         let mut older = Find::keyed(Condition::test(version.clone(), test), key_fields::<T>());
-        (older.limit, older.scan, older.skip_invalid) = (Some(SAMPLED_ROWS), true, true);
-        for row in table.find(&older, untyped_shape::<T>()).await? {
+        (older.scan, older.skip_invalid, older.as_stored) = (true, true, true);
+        let matcher = Matcher::for_query(&older, untyped_shape::<T>());
+        let mut rows = table.matches(&older, &matcher).await?;
+        while let Some(row) = rows.next().await? {
             // A row that cannot be converted fails the queries that return it.
             let Ok(converted) = stored::decode::<T>(&row.key, &row.value).and_then(|it| stored::to_json(&it)) else {
                 continue;

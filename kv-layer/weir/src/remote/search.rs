@@ -238,7 +238,21 @@ impl Table {
     }
 
     pub(crate) async fn matches<M>(&self, find: &Find, matcher: M) -> Result<Matches<M>> {
+        // A stream does not say which rows it has skipped, but a count fails at the first.
+        let mut left_out = None;
+        if find.skip_invalid && !find.as_stored {
+            let strict = Find {
+                skip_invalid: false,
+                ..find.clone()
+            };
+            left_out = self
+                .count(&strict, ())
+                .await
+                .err()
+                .filter(|it| matches!(it, Error::Decode { .. }));
+        }
         Ok(Matches {
+            left_out,
             rows: self.stream_all(find, Vec::new()).await?,
             _matcher: matcher,
         })
@@ -248,6 +262,7 @@ impl Table {
 /// A stream of rows that the broker has already filtered.
 pub(crate) struct Matches<M> {
     rows: Rows,
+    left_out: Option<Error>,
     /// Without the `embedded` feature, nothing else uses the type parameters of the backend's `Matches`.
     _matcher: M,
 }
@@ -257,8 +272,8 @@ impl<M> Matches<M> {
         self.rows.next().await
     }
 
-    /// Always `None`: the broker skips records that are not JSON, because they are not rows.
+    /// The error of a row that the broker has skipped.
     pub(crate) fn into_left_out(self) -> Option<Error> {
-        None
+        self.left_out
     }
 }
