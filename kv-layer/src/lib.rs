@@ -40,7 +40,7 @@ mod transaction;
 mod write;
 
 pub use catalog::{
-    ClosedTable, Controller, Cover, Definition, PartitionSet, Preference, Route, Setup, TableSpec, Tables,
+    ClosedTable, Controller, Cover, Definition, IndexCheck, PartitionSet, Preference, Route, Setup, TableSpec, Tables,
     register_alone,
 };
 pub use catalog::{Freshness, ViewMemory, ViewProblem, ViewService};

@@ -57,7 +57,8 @@ impl Maintenance {
             let period = Duration::from_millis(config.users.token_check_interval_ms);
             spawn_periodic(&node, period, &shutdown, TASK_FAILED, users::remove_expired_tokens);
         }
-        let table_task = spawn_periodic(tables, EXPIRY_INTERVAL, &shutdown, TABLE_TASK_FAILED, Tables::housekeep);
+        let tables = Arc::new(tables.clone());
+        let table_task = spawn_periodic(&tables, EXPIRY_INTERVAL, &shutdown, TABLE_TASK_FAILED, Tables::housekeep);
         if let Some(period) = config.cluster.as_ref().and_then(|cluster| cluster.leads_return_each) {
             spawn_periodic(&node, period, &shutdown, TASK_FAILED, Node::return_leads);
         }

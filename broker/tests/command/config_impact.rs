@@ -37,6 +37,31 @@ fn check(weir: &Weir, command: &str, code: i32, phrases: &[&str]) -> CliOutput {
     said
 }
 
+#[test]
+fn a_record_that_races_with_enabling_a_table_is_never_hidden() {
+    let weir = start(&[]);
+    for round in 0..12 {
+        let topic = format!("t{round}");
+        check(
+            &weir,
+            &format!("topic create {topic} -p 1 -c cleanup.policy=compact"),
+            0,
+            &[],
+        );
+        let (produced, response) = std::thread::scope(|scope| {
+            let producer = scope.spawn(|| weir.run(&["produce", &topic, "-K", ":"], b"k:no JSON\n"));
+            // The outcome must be right for any delay.
+            std::thread::sleep(Duration::from_millis(round * round));
+            let enable = r#"{"settings":{"kv.enable":"true"}}"#;
+            let response = http(&weir, &format!("POST /kv/{topic}"), &[], enable);
+            (producer.join().unwrap().status.success(), response)
+        });
+        let is_table = weir.ok(&["config", "get", "kv.enable", "--topic", &topic], "") == "true\n";
+        assert_eq!(is_table, response.status == 200, "{}", response.body);
+        assert!(!(is_table && produced), "{topic} hides a record");
+    }
+}
+
 /// A compacted topic of 6 partitions with 1,000 keys, placed by a partitioner that the topic's config does not name.
 fn create_partitioned_by(weir: &Weir, topic: &str, partitioner: &str) {
     let create = format!("topic create {topic} -p 6 -c cleanup.policy=compact -c kv.partitioner={partitioner}");

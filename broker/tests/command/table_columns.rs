@@ -45,7 +45,7 @@ fn changes_are_checked_against_the_current_rows() {
         &broker,
         &["--set", "at date"],
         1,
-        "at is not a valid date in 1 of 2 rows, such as key 2",
+        "1 of the rows of t do not fit kv.columns, such as record 0:2, where at is not a valid date",
     );
     check(&broker, &["--set", "at date", "--no-strict"], 0, "not a valid date");
     check(
@@ -59,11 +59,10 @@ fn changes_are_checked_against_the_current_rows() {
     check(&broker, &["--primary-key", "di"], 1, "not a declared column");
     check(&broker, &["--set", "at dtae"], 2, "a type, such as");
     let refused = broker.cli(&["config", "set", "kv.columns=strict (at uuid)", "--topic", "t"]);
-    assert!(
-        refused.err.contains("not a valid uuid in 2 of 2 rows"),
-        "{}",
-        refused.err
-    );
+    assert!(refused.err.contains("2 of the rows of t do not fit"), "{}", refused.err);
+    let refused = http(&broker, "POST /kv/t", &[], r#"{"settings":{"kv.columns":"at date"}}"#);
+    let has_cause = refused.body.contains("at is not a valid date") && !refused.body.contains("soon");
+    assert!(refused.status == 400 && has_cause, "{}", refused.body);
     assert_eq!(declaration(&broker), "lenient (id bigint, at date)");
     check(&broker, &["--drop", "at", "--strict"], 0, "");
     assert_eq!(declaration(&broker), "strict (id bigint)");

@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use crate::harness::Weir;
+use crate::partial_tables::eventually;
 use crate::tables::{http, start};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -123,21 +124,53 @@ async fn unique_index_over_duplicates_is_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unique_index_is_not_added_unchecked_behind_an_open_transaction() {
-    let weir = Weir::open(
+async fn check_of_a_unique_index_continues_after_its_request_has_failed() {
+    let mut weir = Weir::open(
         tempfile::tempdir().unwrap(),
         &["--set", "transaction.state.log.num.partitions=1"],
     );
     weir.ok(&["topic", "create", "t", "-p", "1", "-c", "cleanup.policy=compact"], "");
     weir.ok(&["config", "set", "kv.enable=true", "--topic", "t"], "");
-    for key in ["a", "b"] {
-        weir.ok(&["kv", "put", "t", key, r#"{"n":1}"#], "");
+    for (key, row) in [("a", r#"{"m":1,"n":1}"#), ("b", r#"{"m":2,"n":1}"#)] {
+        weir.ok(&["kv", "put", "t", key, row], "");
     }
     crate::transactions::begin_with(&weir, "open", Some(b"z"), b"{}").await;
-    for command in ["kv add-index t n:unique", "config set kv.indexes=n:unique --topic t"] {
-        let refused = weir.cli(&Vec::from_iter(command.split(' ')));
-        let has_cause = refused.err.contains("was not added") && refused.err.contains("a Kafka transaction is open");
-        assert!(refused.code == Some(1) && has_cause, "{}", refused.err);
-        assert_eq!(weir.json(&["kv", "stats", "t"])["indexes"], json!([]));
+    let refused = weir.cli(&["kv", "add-index", "t", "m:unique"]);
+    let has_cause = refused.err.contains("not enforced yet") && refused.err.contains("a Kafka transaction is open");
+    assert!(refused.code == Some(1) && has_cause, "{}", refused.err);
+    assert_ne!(http(&weir, "POST /kv/t", &[], r#"{"indexes":"n:unique"}"#).status, 200);
+    assert_eq!(
+        weir.json(&["kv", "stats", "t"])["indexes"],
+        json!(["m:unique", "n:unique"])
+    );
+
+    weir.ok(&["transaction", "abort", "open", "--yes"], "");
+    eventually(|| match weir.json(&["kv", "stats", "t"]) {
+        stats if stats["indexes"] == json!(["m:unique"]) && stats["unique"] == json!({"m": "ready"}) => Ok(()),
+        stats => Err(stats.to_string()),
+    });
+    weir.stop();
+}
+
+#[test]
+fn adding_a_failed_unique_index_again_fails() {
+    let weir = start(&[]);
+    for (key, row) in [("a", r#"{"n":"1"}"#), ("b", r#"{"n":"1.0"}"#)] {
+        weir.ok(&["kv", "put", "t", key, row], "");
     }
+    weir.ok(&["kv", "add-index", "t", "n:unique"], "");
+    weir.ok(&["kv", "columns", "t", "--set", "n numeric"], "");
+    let refused = weir.cli(&["kv", "add-index", "t", "n:unique"]);
+    assert!(
+        refused.code == Some(1) && refused.err.contains("has failed"),
+        "{}",
+        refused.err
+    );
+    let refused = http(&weir, "POST /kv/t", &[], r#"{"indexes":"n:unique"}"#);
+    assert!(
+        refused.status == 400 && refused.body.contains("has failed"),
+        "{}",
+        refused.body
+    );
+    assert_eq!(weir.json(&["kv", "stats", "t"])["indexes"], json!(["n:unique"]));
 }

@@ -2,8 +2,9 @@
 //! its Kafka client instead, because they may be on other nodes.
 
 use bytes::Bytes;
-use model::{Error, Result};
+use model::{Error, Result, columns};
 use node::Partition;
+use node::metadata::decide::says_table;
 use node::metadata::image::{Overrides, ResourceType};
 use storage::record_batch::Records;
 
@@ -18,30 +19,55 @@ impl Tables {
     /// Sets topic settings, unless that would hide or delete rows and they do not accept it.
     pub async fn alter_checked(&self, topic: &str, mut changes: Overrides) -> Result<()> {
         let accepts_loss = take_accept_loss(&mut changes);
-        let check = {
-            let image = self.node.image();
-            let mut settings = image.overrides(ResourceType::Topic, topic).clone();
-            settings.extend(changes.clone());
-            LossCheck::new(&image, topic, &settings, self.node.clock().wall_ms())
-        };
+        let current = self.node.image().overrides(ResourceType::Topic, topic).clone();
+        let mut settings = current.clone();
+        settings.extend(changes.clone());
+        let check = LossCheck::new(&self.node.image(), topic, &settings, self.node.clock().wall_ms());
+        let (mut tail, mut next) = (None, Vec::new());
         if let Some(mut check) = check.filter(|check| !accepts_loss || check.chooses_partitioner()) {
-            for index in 0..check.partitions() {
-                let partition = self.node.topics().partition(topic, index);
-                let missing = || Error::Unavailable(format!("cannot check {topic}-{index}: the partition is not open"));
-                self.read_into(&mut check, &*partition.ok_or_else(missing)?).await?;
-            }
+            next.resize(check.partitions() as usize, 0);
+            self.read_topic_into(&mut check, topic, &mut next).await?;
             if let Some(loss) = check.loss().filter(|_| !accepts_loss) {
                 return Err(Error::invalid(LossCheck::refusal(&loss)));
             }
-            changes.extend(check.added_setting().map(|(name, value)| (name.to_owned(), value)));
+            let added = check.added_setting();
+            changes.extend(added.clone().map(|(name, value)| (name.to_owned(), value)));
+            // Only a table has writers here.
+            tail = check
+                .into_tail(added.as_ref())
+                .filter(|_| !accepts_loss && says_table(&current));
         }
         let change = Definition::Alter(changes.into_iter().collect());
-        self.change_definition(topic, &change).await.map(drop)
+        self.change_definition(topic, &change).await?;
+        let Some(mut tail) = tail else { return Ok(()) };
+        self.read_topic_into(&mut tail, topic, &mut next).await?;
+        let Some(loss) = tail.loss() else { return Ok(()) };
+        let before = (
+            columns::SETTING.to_owned(),
+            current.get(columns::SETTING).cloned().unwrap_or_default(),
+        );
+        self.change_definition(topic, &Definition::Alter(vec![before])).await?;
+        Err(Error::invalid(LossCheck::refusal(&LossCheck::reverted(&loss))))
     }
 
-    /// Treats the records of Kafka transactions as undecided, which can only add problems.
-    async fn read_into(&self, check: &mut LossCheck, partition: &Partition) -> Result<()> {
-        let (mut next, end) = (partition.reader().start_offset(), partition.reader().high_watermark());
+    /// Adds the records appended so far from the offsets `next` on, and advances these.
+    async fn read_topic_into(&self, check: &mut LossCheck, topic: &str, next: &mut [i64]) -> Result<()> {
+        for (index, next) in (0..).zip(next) {
+            let partition = self.node.topics().partition(topic, index);
+            let missing = || Error::Unavailable(format!("cannot check {topic}-{index}: the partition is not open"));
+            let partition = partition.ok_or_else(missing)?;
+            _ = partition.committed(partition.end()).await;
+            *next = self.read_into(check, &partition, *next).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the next offset. Treats the records of Kafka transactions as undecided, which can only add problems.
+    async fn read_into(&self, check: &mut LossCheck, partition: &Partition, from: i64) -> Result<i64> {
+        let (mut next, end) = (
+            partition.reader().start_offset().max(from),
+            partition.reader().high_watermark(),
+        );
         while next < end.offset {
             let mut batches = match partition.fetch(next, end, READ_BYTES).map_err(unavailable)? {
                 Some(fetched) => Bytes::from(fetched.slice.read().map_err(unavailable)?),
@@ -58,6 +84,6 @@ impl Tables {
             }
             yield_now().await;
         }
-        Ok(())
+        Ok(next)
     }
 }

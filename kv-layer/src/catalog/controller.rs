@@ -31,13 +31,10 @@ impl Tables {
 
     /// Changes a topic through the controller. Fails if it adds a unique index that the rows violate.
     pub(crate) async fn change_definition(&self, topic: &str, change: &Definition) -> Result<bool> {
-        let indexes = change.indexes();
-        let needs_confirmation = self.announce_indexes(topic, &indexes);
+        let checks = self.announce_indexes(topic, &change.indexes());
         let existed = self.propose_definition(topic, change).await?;
-        if needs_confirmation {
-            let may_read = self.has_rows_in_errors.load(Ordering::Relaxed);
-            Box::pin(self.confirm_indexes(topic, &indexes, may_read)).await?;
-        }
+        let may_read = self.has_rows_in_errors.load(Ordering::Relaxed);
+        Box::pin(self.confirm_indexes(&checks, may_read)).await?;
         Ok(existed)
     }
 

@@ -28,13 +28,14 @@ const SHUTDOWN_BUDGET: Duration = Duration::from_secs(3);
 impl Tables {
     /// Deletes the expired rows of open tables and the decisions of durable transactions, writes missing key lists, and
     /// saves indexes that have changed enough. Call it about once a second.
-    pub fn housekeep(&self) {
+    pub fn housekeep(self: &Arc<Self>) {
         self.memory.make_room(0, CachePriority::Required);
         self.close_trimmed_tables();
         self.open_ttl_tables();
         self.recount_unloaded_offsets();
         self.step_tables_within_budget(KEY_LIST_BUDGET, Table::sync_write_times_step);
         self.maintain_tables();
+        self.continue_abandoned_checks();
         self.maintain_commits();
         self.step_tables_within_budget(KEY_LIST_BUDGET, |table| table.write_key_list_step(false));
         self.step_tables_within_budget(INDEX_SAVE_BUDGET, |table| table.save_index_step(false));

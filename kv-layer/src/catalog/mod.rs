@@ -53,6 +53,7 @@ pub use controller::Controller;
 pub use cover::{Cover, PartitionSet, Preference};
 pub use definition::{Definition, TableSpec, register_alone};
 pub use load_failures::ClosedTable;
+pub use new_unique::IndexCheck;
 pub use open_table::Setup;
 pub(crate) use partitions::{LocalPartitions, NeededPartitions, has_leader, partitions_of};
 pub use routing::Route;
@@ -71,8 +72,8 @@ pub struct Tables {
     /// The total number of offsets in the tables that are not loaded, which is an upper bound on their number of keys.
     unloaded_offsets: AtomicUsize,
     expiry_scans: Mutex<HashMap<GroupId, ExpiryScan>>,
-    /// By topic id: the unique indexes that requests to this node have added, and whose rows are not known to be unique yet.
-    unconfirmed: Mutex<Vec<(Uuid, Index)>>,
+    /// The unique indexes that requests to this node have added, and whose rows are not known to be unique yet.
+    unconfirmed: Mutex<Vec<Arc<IndexCheck>>>,
     has_rows_in_errors: AtomicBool,
     pub(crate) secret: Arc<OnceLock<[u8; SECRET_LEN]>>,
     /// Coordinates multi-partition transactions on a single node. Created on first use.
@@ -192,7 +193,7 @@ impl Tables {
             return Err(Error::invalid(internal_topic_error(topic).message));
         }
         let has_unique = !spec.is_given && spec.indexes.iter().any(Index::is_unique);
-        if !self.is_defined(topic, spec) || has_unique && self.announce_indexes(topic, &spec.indexes) {
+        if !self.is_defined(topic, spec) || has_unique && self.has_unconfirmed(topic, &spec.indexes) {
             self.change_definition(topic, &Definition::Define(spec.clone())).await?;
         }
         // Read the id first: the topic may be recreated during the wait.

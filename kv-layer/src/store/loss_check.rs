@@ -1,4 +1,5 @@
 //! Finds the rows that a change of settings would hide or delete: when a topic becomes a table, or `kv.ttl.ms` is lowered.
+//! Also finds the rows that do not fit new `kv.columns`.
 //!
 //! The caller feeds it the topic's records in log order. It remembers only the keys whose latest record has a problem.
 
@@ -6,13 +7,14 @@ use std::collections::HashSet;
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
 
+use model::columns::{self, Audit, Columns};
 use model::{KeyPartitioner, expiry_of_header};
 use node::metadata::decide::says_table;
 use node::metadata::image::{Image, Overrides, ResourceType};
 use storage::record_batch::Record;
 
 use super::layout::PARTITIONER_SETTING;
-use super::{KEY_FORMAT_SETTING, Layout, TTL_SETTING, VALUE_FORMAT_SETTING};
+use super::{KEY_FORMAT_SETTING, Layout, TTL_SETTING, VALUE_FORMAT_SETTING, VIEW_SETTING, uses_schema};
 
 /// Accepts the loss that the other settings of the same request cause. It is never stored.
 pub const ACCEPT_LOSS: &str = "kv.accept.loss";
@@ -21,6 +23,8 @@ pub const ACCEPT_LOSS: &str = "kv.accept.loss";
 const TTL_HORIZON_MINUTES: i64 = 10;
 /// Keys remembered per kind of problem, at about 10 bytes each.
 const MAX_PROBLEM_KEYS: usize = 200_000;
+/// The number of rows for which the reason why they do not fit the columns is remembered.
+const MAX_UNFIT_EXAMPLES: usize = 16;
 /// Producers are assumed to have used another partitioner if it misplaces this many times fewer keys.
 const BETTER_PARTITIONER_RATIO: usize = 10;
 
@@ -45,6 +49,11 @@ pub struct LossCheck {
     invalid_values: ProblemKeys,
     expiring: ProblemKeys,
     past_ttl: ProblemKeys,
+    /// What the change adds to the enforced columns.
+    columns: Option<Audit>,
+    unfit: ProblemKeys,
+    /// Descriptions of the first unfit rows, with the hashes of their keys.
+    unfit_examples: Vec<(u64, String)>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -63,7 +72,12 @@ impl LossCheck {
         let (old_ttl_ms, new_ttl_ms) = (ttl_ms(current), ttl_ms(settings));
         let is_lowered = new_ttl_ms.is_some_and(|new| old_ttl_ms.is_none_or(|old| new < old));
         let is_new_table = !says_table(current);
-        if !says_table(settings) || !(is_new_table || is_lowered) {
+        let columns = match current.get(columns::SETTING) == settings.get(columns::SETTING) && !is_new_table {
+            true => None,
+            false => enforced_columns(settings)
+                .and_then(|new| Audit::of_change(&enforced_columns(current).unwrap_or_default(), &new)),
+        };
+        if !says_table(settings) || !(is_new_table || is_lowered || columns.is_some()) {
             return None;
         }
         // A table that was disabled to change its format keeps its TTLs, so only rows that have expired meanwhile count.
@@ -72,13 +86,15 @@ impl LossCheck {
         let first_live_ms = old_ttl_ms
             .filter(|_| !is_new_table)
             .map_or(0, |ms| (now_ms - ms).max(0));
+        let new_ttl_ms = new_ttl_ms.filter(|_| is_new_table || is_lowered);
+        let last_lost_ms = new_ttl_ms.map_or(-1, |ms| (now_ms + horizon_ms).saturating_sub(ms));
         Some(LossCheck {
             topic: topic.to_owned(),
             partitions,
             layout: Layout::from_settings(settings),
             settings: settings.clone(),
             is_new_table,
-            ttl_victims: first_live_ms..=new_ttl_ms.map_or(-1, |ms| (now_ms + horizon_ms).saturating_sub(ms)),
+            ttl_victims: first_live_ms..=last_lost_ms,
             max_expiry_ms: if was_table { now_ms } else { i64::MAX },
             hasher: RandomState::new(),
             misplaced: Default::default(),
@@ -87,7 +103,21 @@ impl LossCheck {
             invalid_values: ProblemKeys::default(),
             expiring: ProblemKeys::default(),
             past_ttl: ProblemKeys::default(),
+            columns,
+            unfit: ProblemKeys::default(),
+            unfit_examples: Vec::new(),
         })
+    }
+
+    /// Continues a passed check for the records that arrive until the change takes effect. `None` if none of them can be lost. Their
+    /// expiry is no loss, because a record that arrives just after the change expires too. `added` is the
+    /// [`LossCheck::added_setting`] of the change.
+    pub fn into_tail(mut self, added: Option<&(&'static str, String)>) -> Option<Self> {
+        let partitioner = added.map_or_else(|| self.layout.key_partitioner().to_string(), |(_, value)| value.clone());
+        self.settings.insert(PARTITIONER_SETTING.to_owned(), partitioner);
+        self.layout = Layout::from_settings(&self.settings);
+        (self.ttl_victims, self.max_expiry_ms) = (i64::MIN..=i64::MIN, i64::MIN);
+        (self.is_new_table || self.columns.is_some()).then_some(self)
     }
 
     pub fn partitions(&self) -> i32 {
@@ -115,6 +145,22 @@ impl LossCheck {
         let expiry_ms = header.and_then(|header| expiry_of_header(header.value.as_deref()?));
         let is_past_ttl = expiry_ms.is_none() && self.ttl_victims.contains(&record.timestamp);
         update(&mut self.past_ttl, is_past_ttl);
+        if let Some(columns) = &self.columns {
+            let row = value.filter(|value| self.layout.is_valid_row(0, key, value));
+            let problem = row.and_then(|row| {
+                let key = self.layout.keys.shown(record.key.clone()?);
+                let problems = columns.problems_of(Some(&key), str::from_utf8(row).ok()?);
+                Some(problems.into_iter().next()?.0)
+            });
+            update(&mut self.unfit, problem.is_some());
+            if is_committed {
+                self.unfit_examples.retain(|(of, _)| *of != hash);
+            }
+            if let Some(problem) = problem.filter(|_| self.unfit_examples.len() < MAX_UNFIT_EXAMPLES) {
+                let example = format!(", such as record {partition}:{}, where {problem}", record.offset);
+                self.unfit_examples.push((hash, example));
+            }
+        }
         if !self.is_new_table {
             return;
         }
@@ -173,12 +219,24 @@ impl LossCheck {
                 "{ttl} (milliseconds) will delete {count} of the rows of {topic} within {TTL_HORIZON_MINUTES} minutes"
             )
         }));
+        losses.extend(self.unfit.found().map(|count| {
+            let example = self.unfit_examples.first().map_or("", |(_, example)| example.as_str());
+            format!(
+                "{count} of the rows of {topic} do not fit kv.columns{example}: correct them, or declare the columns as `lenient (…)`, \
+                 after which `weir kv columns {topic} --check` names them"
+            )
+        }));
         (!losses.is_empty()).then(|| losses.join("; "))
     }
 
     /// The error message for a change that is refused because of `loss`.
     pub fn refusal(loss: &str) -> String {
         format!("{loss}. To accept that, add {ACCEPT_LOSS}=true to the settings")
+    }
+
+    /// Describes a change that was undone because of the `loss` that its tail check found.
+    pub fn reverted(loss: &str) -> String {
+        format!("the change was undone, because records were written while it was made: {loss}")
     }
 
     fn misplacement(&self) -> Option<String> {
@@ -254,6 +312,13 @@ impl fmt::Display for ProblemKeys {
         let prefix = if self.has_overflowed { "more than " } else { "" };
         write!(f, "{prefix}{}", self.count())
     }
+}
+
+/// The columns that a table with these settings enforces. Schemas replace them, and a view cannot reject its source's records.
+fn enforced_columns(settings: &Overrides) -> Option<Columns> {
+    let columns: Columns = settings.get(columns::SETTING)?.parse().ok()?;
+    let checks_rows = says_table(settings) && !uses_schema(settings) && !settings.contains_key(VIEW_SETTING);
+    (checks_rows && columns.is_enforced()).then_some(columns)
 }
 
 /// Removes [`ACCEPT_LOSS`] from the settings of a request, and returns whether it was true.

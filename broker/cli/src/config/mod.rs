@@ -15,7 +15,7 @@ use client::admin::{ConfigEntry, Resource, ResourceKind};
 use client::{ClientError, Cluster, ErrorCode};
 use node::config::hint::of_value;
 use node::config::keeps_unit;
-pub(super) use set::{ChangeArgs, alter_after_confirmation, apply_changes, confirm_loss};
+pub(super) use set::{ACCEPT_LOSS, ChangeArgs, alter_after_confirmation, apply_changes, confirm_loss, send_changes};
 use weir_config::properties::{broker_properties, find_broker_name, topic_properties};
 
 /// Arguments of `weir config`.

@@ -17,8 +17,8 @@ use client::admin::{ConfigChange, Resource, ResourceKind};
 use client::{ClientError, Cluster, ErrorCode};
 
 const PARTITIONER: &str = "kv.partitioner";
-/// Tells the broker to apply a change that hides or deletes rows.
-const ACCEPT_LOSS: &str = "kv.accept.loss";
+/// Tells the broker to apply a change that hides or deletes rows, or that rows do not fit.
+pub(crate) const ACCEPT_LOSS: &str = "kv.accept.loss";
 /// The broker refuses a change because it would hide or delete rows.
 const POLICY_VIOLATION: ErrorCode = ErrorCode(44);
 /// The broker has checked only a part of the rows so far.
@@ -167,7 +167,7 @@ pub(crate) async fn apply_changes(
 }
 
 /// Sends the changes, and repeats them until the broker has checked all rows.
-async fn send(
+pub(crate) async fn send_changes(
     cluster: &Cluster,
     resource: &Resource,
     changes: &[ConfigChange],
@@ -193,7 +193,7 @@ async fn alter(
     changes: &[ConfigChange],
     dry_run: bool,
 ) -> Result<(), ToolError> {
-    match send(cluster, resource, changes, dry_run).await {
+    match send_changes(cluster, resource, changes, dry_run).await {
         Ok(()) => Ok(()),
         Err(problem) => Err(explain(cluster, resource, changes, problem).await),
     }
@@ -214,7 +214,7 @@ pub(crate) async fn alter_after_confirmation(
     }
     let names = |name: &str| changes.iter().any(|it| it.name() == name);
     let mut accepting = changes.clone();
-    if names("kv.enable") || names("kv.ttl.ms") {
+    if names("kv.enable") || names("kv.ttl.ms") || names(model::columns::SETTING) {
         accepting.push(ConfigChange::Set(ACCEPT_LOSS.to_owned(), "true".to_owned()));
     }
     let may_get_partitioner = names("kv.enable") && !names(PARTITIONER);
@@ -228,7 +228,7 @@ pub(crate) async fn alter_after_confirmation(
     let mut impact = impact::assess(cluster, cluster_args, resource, changes).await;
     impact.warnings.iter().for_each(|warning| warn(warning));
     let mut confirmed = &*changes;
-    match send(cluster, resource, changes, dry_run || !impact.blockers.is_empty()).await {
+    match send_changes(cluster, resource, changes, dry_run || !impact.blockers.is_empty()).await {
         Ok(()) => {}
         Err(ClientError::Refused {
             code: POLICY_VIOLATION,

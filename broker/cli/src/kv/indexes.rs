@@ -5,6 +5,7 @@ use client::admin::{ConfigChange, Resource};
 use model::Index;
 
 use crate::cluster_args::{existing_topic, setting_in};
+use crate::config::send_changes;
 use crate::error::{ToolError, bail};
 
 pub(super) const INDEXES_SETTING: &str = "kv.indexes";
@@ -30,7 +31,7 @@ pub(super) async fn write(cluster: &Cluster, table: &str, indexes: &[Index]) -> 
         [] => ConfigChange::Unset(INDEXES_SETTING.to_owned()),
         _ => ConfigChange::Set(INDEXES_SETTING.to_owned(), Index::text(indexes)),
     };
-    Ok(cluster.alter_configs(&Resource::topic(table), &[change], false).await?)
+    Ok(send_changes(cluster, &Resource::topic(table), &[change], false).await?)
 }
 
 pub(super) fn summary(table: &str, indexes: &[Index]) -> String {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use clap::{Args, ValueHint};
 use client::Cluster;
-use client::admin::OffsetSpec;
+use client::admin::{ConfigChange, OffsetSpec, Resource};
 use files::{Destination, FileImport, Format, ImportOptions, Layout, Origin, Settings, Spool, has_schemas, snapshots};
 use model::columns::{Columns, SETTING};
 use objects::Location;
@@ -19,6 +19,7 @@ use super::transfer::{
     self, declaration, memory, now_ms, plural, run_blocking, schema_rows, source, table_writer, with_hint,
 };
 use crate::cluster_args::ClusterArgs;
+use crate::config::ACCEPT_LOSS;
 use crate::confirm::warn;
 use crate::error::{ToolError, bail, failed};
 use crate::time::{format_time, parse_time};
@@ -120,6 +121,7 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
             is_lenient: true,
             ..it
         });
+    let is_new = existing.is_none();
     let topic = match existing {
         Some(log) => log.topic,
         None => {
@@ -134,7 +136,11 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
         "restored {} as {name}",
         plural(written.map_err(|problem| with_hint(problem, hint))?, "row")
     );
-    if lenient.is_some()
+    if lenient.is_some() && is_new {
+        let set = |name: &str, value: &str| ConfigChange::Set(name.to_owned(), value.to_owned());
+        let enforce = [set(SETTING, &read.settings[SETTING]), set(ACCEPT_LOSS, "true")];
+        cluster.alter_configs(&Resource::topic(name), &enforce, false).await?;
+    } else if lenient.is_some()
         && let Some(log) = Log::find(&cluster, name).await?
     {
         declaration::extend(&log, &read.settings, false).await?;

@@ -1,7 +1,6 @@
 //! `weir kv stats`.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
 
 use clap::Args;
 use model::SkipReason;
@@ -12,9 +11,6 @@ use crate::cluster_args::{ClientArgs, ClusterArgs};
 use crate::error::ToolError;
 use crate::http_client::{HttpClient, table_query};
 use crate::output::{Cell, Page, Report, human_bytes};
-
-const INDEX_BUILD_TIMEOUT: Duration = Duration::from_secs(600);
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Args)]
 pub(super) struct StatsArgs {
@@ -109,18 +105,4 @@ impl Stats {
 pub(super) async fn run(args: &StatsArgs) -> Result<(), ToolError> {
     args.client
         .show(&Stats::fetch(&args.table.table, &args.client.cluster).await?)
-}
-
-/// Waits until a unique index is built or its build has a problem, or until the timeout, and returns its state.
-pub(super) async fn await_unique_index(table: &str, index: &str, cluster: &ClusterArgs) -> Result<String, ToolError> {
-    let started = Instant::now();
-    loop {
-        let state = Stats::fetch(table, cluster).await?.unique.remove(index);
-        // The broker may not have applied the config change yet.
-        let state = state.unwrap_or_else(|| "building".to_owned());
-        if state != "building" || started.elapsed() > INDEX_BUILD_TIMEOUT {
-            return Ok(state);
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
 }

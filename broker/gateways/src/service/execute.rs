@@ -7,7 +7,7 @@ use node::metadata::image::{Overrides, ResourceType};
 use serde_json::json;
 use table_api::{ApiError, Change, Operation, Reply, Request, Table, Transaction};
 use tables::{ACCEPT_LOSS, DeclaredIndexes, Topic, WriteId};
-use weir_network::table_conversion::{self, CheckError};
+use weir_network::table_conversion::{self, CheckError, Passed};
 
 use super::columns::needs_registry_columns;
 use super::forward::LazyHttpRequest;
@@ -96,6 +96,11 @@ impl TableService {
             Operation::Define => {
                 self.check_writable(&topic).await?;
                 self.with_timeout(topic.make()).await?;
+                if Index::list(&table.indexes)?.iter().any(Index::is_unique) {
+                    // The index may have been added through another node, or before a restart.
+                    let checks = self.tables.announce_indexes(&table.name, &topic.indexes());
+                    self.with_timeout(self.tables.confirm_indexes(&checks, false)).await?;
+                }
                 Reply::Defined(
                     topic.values(),
                     topic.indexes().iter().map(ToString::to_string).collect(),
@@ -118,19 +123,30 @@ impl TableService {
 
     /// Sets topic settings, unless that would hide or delete rows and they do not accept it.
     async fn alter(&self, topic: &Topic, mut changes: Overrides) -> Result<()> {
-        let node = &*self.authorizer.node;
+        let node = &self.authorizer.node;
         let mut settings = node.image().overrides(ResourceType::Topic, topic.name()).clone();
         settings.extend(changes.clone());
         changes.remove(ACCEPT_LOSS);
         let client = self.groups.client.get();
-        let added = table_conversion::check((node, client), topic.name(), settings, table_conversion::deadline());
-        let added = added.await.map_err(|error| match error {
+        let refusal = |error: CheckError| match error {
             CheckError::Loss(_) => Error::invalid(error.to_string()),
             CheckError::Unfinished { .. } => Error::Unavailable(error.to_string()),
-        })?;
+        };
+        let passed = table_conversion::check((node, client), topic.name(), settings, table_conversion::deadline());
+        let Passed { added, tail } = passed.await.map_err(refusal)?;
         changes.extend(added.map(|(name, value)| (name.to_owned(), value)));
-        let changes: Vec<_> = changes.iter().map(|(name, value)| (&**name, &**value)).collect();
-        self.with_timeout(topic.alter(&changes)).await
+        let topic = topic.clone();
+        // The tail is checked even if the client stops waiting.
+        let altered = tokio::spawn(async move {
+            let changes: Vec<_> = changes.iter().map(|(name, value)| (&**name, &**value)).collect();
+            let altered = topic.alter(&changes).await;
+            if let Some(tail) = tail {
+                tail.check().await.map_err(refusal)?;
+            }
+            altered
+        });
+        let failed = |error: tokio::task::JoinError| Err(Error::Unavailable(error.to_string()));
+        self.with_timeout(async { altered.await.unwrap_or_else(failed) }).await
     }
 
     /// The table, limited to the partitions of the keys that the operation uses.

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, ApiKey, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
@@ -17,10 +17,12 @@ use tables::ACCEPT_LOSS;
 use weir_config::describe::is_weir_specific;
 use weir_network::authorization::{self, CLUSTER, Operation};
 use weir_network::connection::{Outcome, Request};
-use weir_network::table_conversion::{self, CheckError};
+use weir_network::table_conversion::{self, CheckError, Tail};
 
 use super::incremental_alter_configs::{APPEND, DELETE, SET, SUBTRACT};
 use super::{Context, Handler, forward, reply};
+
+const UNCHANGED: &str = "Nothing was changed: ";
 
 /// An AlterConfigs or IncrementalAlterConfigs request.
 pub(super) struct ConfigChange {
@@ -63,26 +65,69 @@ pub(super) fn validate(
 ) -> Outcome {
     let context = context.clone();
     Outcome::later(async move {
-        if let Err(error) = change.check_tables(&context, &request).await {
-            let code = match error {
-                CheckError::Loss(_) => ResponseError::PolicyViolation,
-                CheckError::Unfinished { .. } => ResponseError::OperationNotAttempted,
-            };
-            return change.reject(&request, code, &error.to_string());
-        }
+        let tails = match change.check_tables(&context, &request).await {
+            Ok(tails) => tails,
+            Err(error) => return change.reject(&request, error_code(&error), format!("{UNCHANGED}{error}")),
+        };
         if let Err(reason) = change.write(&mut request) {
             return Outcome::Close(reason.into());
         }
-        if !change.checks_broker {
+        if change.checks_broker {
+            let shared = context.clone();
+            change = match tokio::task::spawn_blocking(move || (change.validation_error(&shared), change)).await {
+                Ok((None, change)) => change,
+                Ok((Some(problem), change)) => {
+                    return change.reject(&request, ResponseError::InvalidRequest, format!("{UNCHANGED}{problem}"));
+                }
+                Err(error) => return Outcome::Close(error.to_string().into()),
+            };
+        }
+        if tails.is_empty() || change.validate_only {
             return forward::route(&context, request, handler);
         }
-        let shared = context.clone();
-        match tokio::task::spawn_blocking(move || (change.validation_error(&shared), change)).await {
-            Ok((None, _)) => forward::route(&context, request, handler),
-            Ok((Some(problem), change)) => change.reject(&request, ResponseError::InvalidRequest, &problem),
-            Err(error) => Outcome::Close(error.to_string().into()),
-        }
+        // The tails are checked even if the client disconnects.
+        let applied = tokio::spawn(apply_and_check_tails(context, request, change, handler, tails)).await;
+        applied.unwrap_or_else(|error| Outcome::Close(error.to_string().into()))
     })
+}
+
+async fn apply_and_check_tails(
+    context: Arc<Context>,
+    request: Request,
+    change: ConfigChange,
+    handler: Handler,
+    tails: Vec<Tail>,
+) -> Outcome {
+    let original = Request {
+        header: request.header.clone(),
+        body: Bytes::new(),
+        connection: request.connection.clone(),
+        received_at: request.received_at,
+    };
+    let mut outcome = forward::route(&context, request, handler);
+    loop {
+        outcome = match outcome {
+            Outcome::Later(later) | Outcome::Detached(later) => later.await,
+            Outcome::Large(build) => {
+                let built = tokio::task::spawn_blocking(build).await;
+                built.unwrap_or_else(|error| Outcome::Close(error.to_string().into()))
+            }
+            _ => break,
+        };
+    }
+    for tail in tails {
+        if let Err(error) = tail.check().await {
+            outcome = change.reject(&original, error_code(&error), error.to_string());
+        }
+    }
+    outcome
+}
+
+fn error_code(error: &CheckError) -> ResponseError {
+    match error {
+        CheckError::Loss(_) => ResponseError::PolicyViolation,
+        CheckError::Unfinished { .. } => ResponseError::OperationNotAttempted,
+    }
 }
 
 impl ConfigChange {
@@ -158,11 +203,12 @@ impl ConfigChange {
     }
 
     /// Checks the rows of the topics whose table settings change. Removes [`ACCEPT_LOSS`], and adds the partitioners of new tables.
-    async fn check_tables(&mut self, context: &Context, request: &Request) -> Result<(), CheckError> {
+    async fn check_tables(&mut self, context: &Context, request: &Request) -> Result<Vec<Tail>, CheckError> {
         // A cluster link copies the settings of an existing table. Trusting the client id is safe, because this is not access control.
         let is_link = request.header.client_id.as_deref() == Some("weir-link");
         let client = context.registry.get().map(|registry| registry.internal_client());
         let (kind, deadline) = (authorization::ResourceType::Topic, table_conversion::deadline());
+        let mut tails = Vec::new();
         for topic in &mut self.resources {
             if !topic.has_table_settings() {
                 continue;
@@ -174,15 +220,16 @@ impl ConfigChange {
             let cannot_fail = self.validate_only && tables::take_accept_loss(&mut settings.clone());
             let is_allowed = (context.access).may(&request.connection, Operation::AlterConfigs, kind, &topic.name);
             if is_allowed && !is_link && !cannot_fail {
-                let added = table_conversion::check((&*context.node, client), &topic.name, settings, deadline).await?;
-                if let Some((name, value)) = added {
+                let passed = table_conversion::check((&context.node, client), &topic.name, settings, deadline).await?;
+                tails.extend(passed.tail);
+                if let Some((name, value)) = passed.added {
                     // The request may have deleted the setting.
                     topic.settings.retain(|(other, ..)| other.as_str() != name);
                     topic.settings.push((name.into(), SET, Some(value.into())));
                 }
             }
         }
-        Ok(())
+        Ok(tails)
     }
 
     /// The broker resources with TLS or SASL changes, each with its broker id.
@@ -238,9 +285,9 @@ impl ConfigChange {
         checked.err().map(|error| error.to_string())
     }
 
-    fn reject(&self, request: &Request, error: ResponseError, problem: &str) -> Outcome {
+    fn reject(&self, request: &Request, error: ResponseError, problem: String) -> Outcome {
         let code = error.code();
-        let problem = Some(StrBytes::from_string(format!("Nothing was changed: {problem}")));
+        let problem = Some(StrBytes::from_string(problem));
         // The two response types have the same fields but no common trait.
         macro_rules! refusal {
             ($response:ty, $module:ident) => {{

@@ -11,17 +11,17 @@ use kafka_protocol::messages::{
     alter_configs_response, incremental_alter_configs_response,
 };
 use kafka_protocol::protocol::StrBytes;
-use model::{Error, Index};
+use model::Index;
 use node::metadata::image::ResourceType;
-use tables::Tables;
+use tables::{IndexCheck, Tables};
 use tokio::time::{Instant, timeout_at};
 use weir_network::authorization::{self, Operation};
 use weir_network::connection::{Outcome, Request};
 
 use super::{Context, forward, reply};
 
-/// How long a response waits for the builds; well within an admin client's default timeout of 30 s. After that, the change counts as
-/// made, and an index over duplicates stays `failed`.
+/// How long a response waits for the builds; well within an admin client's default timeout of 30 s. After that, the request fails,
+/// and the tables continue the check.
 const BUILD_WAIT: Duration = Duration::from_secs(15);
 
 /// The unique indexes that a request adds.
@@ -36,29 +36,9 @@ pub(super) struct NewUniqueIndexes {
 
 struct TableChange {
     topic: String,
-    before: Vec<Index>,
-    after: Vec<Index>,
+    checks: Vec<Arc<IndexCheck>>,
     /// Whether the client may read the rows.
     may_read: bool,
-}
-
-impl TableChange {
-    /// Drops the new unique indexes, which could not be checked because of `cause`. Returns the error for the client.
-    async fn withdraw(&self, tables: &Tables, cause: &Error) -> String {
-        let mut kept = tables.indexes(&self.topic);
-        let listed = kept.len();
-        kept.retain(|it| !it.is_unique() || self.before.contains(it) || !self.after.contains(it));
-        if kept.len() == listed {
-            return cause.to_string();
-        }
-        let change = [("kv.indexes".to_owned(), Index::text(&kept))];
-        match tables.alter_checked(&self.topic, change.into()).await {
-            Ok(()) => {
-                format!("the unique index was not added, because the rows could not be checked for duplicates: {cause}")
-            }
-            Err(_) => cause.to_string(),
-        }
-    }
 }
 
 impl NewUniqueIndexes {
@@ -101,12 +81,12 @@ impl NewUniqueIndexes {
             if *kind == ResourceType::Topic.code()
                 && let Some(Ok(indexes)) = list.as_deref().map(Index::list)
                 && may(Operation::AlterConfigs)
-                && tables.announce_indexes(name, &indexes)
+                && let checks = tables.announce_indexes(name, &indexes)
+                && !checks.is_empty()
             {
                 topics.push(TableChange {
                     topic: name.to_string(),
-                    before: tables.indexes(name),
-                    after: indexes,
+                    checks,
                     may_read: may(Operation::Read),
                 });
             }
@@ -124,7 +104,7 @@ impl NewUniqueIndexes {
         })
     }
 
-    /// Replaces the request's outcome with an error if an index has duplicates, or its check fails.
+    /// Replaces the request's outcome with an error if an index has duplicates, or its check fails or is not finished.
     pub(super) fn confirm(self, mut outcome: Outcome) -> Outcome {
         Outcome::later(async move {
             while let Outcome::Later(later) | Outcome::Detached(later) = outcome {
@@ -134,25 +114,29 @@ impl NewUniqueIndexes {
                 return outcome;
             }
             let (deadline, mut problems) = (Instant::now() + BUILD_WAIT, Vec::new());
+            let mut code = ResponseError::OperationNotAttempted;
             for change in &self.topics {
-                let confirmed = self
-                    .tables
-                    .confirm_indexes(&change.topic, &change.after, change.may_read);
-                let confirmed = timeout_at(deadline, confirmed).await;
-                match confirmed {
-                    Ok(Err(error @ Error::Invalid { .. })) => problems.push(error.to_string()),
-                    Ok(Err(error)) => problems.push(change.withdraw(&self.tables, &error).await),
-                    Ok(Ok(())) | Err(_) => {}
+                match timeout_at(deadline, self.tables.confirm_indexes(&change.checks, change.may_read)).await {
+                    Ok(Ok(())) => {}
+                    Ok(Err(error)) => {
+                        code = ResponseError::PolicyViolation;
+                        problems.push(error.to_string());
+                    }
+                    Err(_) => problems.push(format!(
+                        "the check of {} for duplicates is not finished: it continues, and drops the unique index if it finds \
+                         any; repeat the request to wait for the result",
+                        change.topic
+                    )),
                 }
             }
             match problems.is_empty() {
                 true => outcome,
-                false => self.reject(&problems.join("; ")),
+                false => self.reject(code, &problems.join("; ")),
             }
         })
     }
 
-    fn reject(&self, problem: &str) -> Outcome {
+    fn reject(&self, error: ResponseError, problem: &str) -> Outcome {
         let message = Some(StrBytes::from_string(format!(
             "{problem}. The request's other changes were not undone"
         )));
@@ -162,7 +146,7 @@ impl NewUniqueIndexes {
                     $module::AlterConfigsResourceResponse::default()
                         .with_resource_type(*kind)
                         .with_resource_name(name.clone())
-                        .with_error_code(ResponseError::PolicyViolation.code())
+                        .with_error_code(error.code())
                         .with_error_message(message.clone())
                 });
                 reply(

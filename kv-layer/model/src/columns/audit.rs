@@ -8,7 +8,7 @@ use crate::json;
 const EXAMPLE_CHARS: usize = 80;
 
 /// Checks rows against what a declaration adds to an earlier one.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Audit {
     added: Columns,
     rows: u64,
@@ -37,13 +37,13 @@ impl Audit {
     /// Checks a row. `id` is its displayed key if `is_key`, and otherwise its position in the topic.
     pub fn add(&mut self, id: &str, is_key: bool, row: &str) {
         self.rows += 1;
-        let mut report = |problem: String, value: Option<&str>| {
-            let excerpt = |text: &str| {
-                text.chars()
-                    .take(EXAMPLE_CHARS)
-                    .collect::<String>()
-                    .replace(char::is_control, " ")
-            };
+        let excerpt = |text: &str| {
+            text.chars()
+                .take(EXAMPLE_CHARS)
+                .collect::<String>()
+                .replace(char::is_control, " ")
+        };
+        for (problem, value) in self.problems_of(is_key.then_some(id.as_bytes()), row) {
             let example = || {
                 let value = value
                     .map(|value| format!(", with {}", excerpt(value)))
@@ -51,23 +51,29 @@ impl Audit {
                 format!("{} {}{value}", if is_key { "key" } else { "record" }, excerpt(id))
             };
             self.problems.entry(problem).or_insert_with(|| (0, example())).0 += 1;
-        };
+        }
+    }
+
+    /// The problems of a row with this displayed key, each with the value that causes it. Their texts quote nothing of the row.
+    pub fn problems_of<'r>(&self, key: Option<&[u8]>, row: &'r str) -> Vec<(String, Option<&'r str>)> {
         let Some(fields) = json::named_fields(row).map(HashMap::<_, _>::from_iter) else {
-            return report("the value is not a JSON object".to_owned(), None);
+            return vec![("the value is not a JSON object".to_owned(), None)];
         };
+        let mut problems = Vec::new();
         for column in &self.added.columns {
             let value = fields.get(column.name.as_str()).copied();
             match column.ty.read(value.unwrap_or("null")) {
-                None => report(format!("{} is not a valid {}", quoted(&column.name), column.ty), value),
+                None => problems.push((format!("{} is not a valid {}", quoted(&column.name), column.ty), value)),
                 Some(Datum::Null) if column.is_required => {
-                    report(format!("{} is null or missing", quoted(&column.name)), None)
+                    problems.push((format!("{} is null or missing", quoted(&column.name)), None));
                 }
                 Some(_) => {}
             }
         }
-        if is_key && self.added.check_key(id.as_bytes(), row.as_bytes()).is_err() {
-            report("the primary key's columns do not match the key".to_owned(), None);
+        if key.is_some_and(|key| self.added.check_key(key, row.as_bytes()).is_err()) {
+            problems.push(("the primary key's columns do not match the key".to_owned(), None));
         }
+        problems
     }
 
     /// One line for each problem, with an example.

@@ -220,7 +220,8 @@ impl Table {
             Some(UniqueState::Ready) => Ok(None),
             Some(UniqueState::Failed(rows)) => Ok(Some(rows.to_string())),
             state => Err(self.retriable_error(format!(
-                "index {index} of table {} is not enforced yet ({}): repeat the request to wait for it",
+                "index {index} of table {} is not enforced yet ({}): its check continues, and drops it if rows have the same value; \
+                 repeat the request to wait for the result",
                 self.partition.topic,
                 state.unwrap_or(UniqueState::building(false))
             ))),

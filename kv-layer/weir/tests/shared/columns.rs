@@ -63,7 +63,13 @@ pub(crate) async fn strict_table_rejects_unfit_writes_and_keeps_its_rows(db: Wei
     bills.put(&bill(1, "0")).await.unwrap();
     declare(&db, "lenient (id int primary key, total numeric(5,2))").await;
     bills.put(&bill(1, "free")).await.unwrap();
-    declare(&db, "id int primary key, total numeric(5,2)").await;
+    let enforce = [
+        ("kv.columns", "id int primary key, total numeric(5,2)"),
+        ("kv.accept.loss", "true"),
+    ];
+    let refused = db.alter("bills", &enforce[..1]).await.unwrap_err().to_string();
+    assert!(refused.contains("1 of the rows of bills do not fit"), "{refused}");
+    db.alter("bills", &enforce).await.unwrap();
     let transaction = db.begin();
     transaction.collection::<Bill>().put(&unfit).await.unwrap();
     for error in [

@@ -1,4 +1,4 @@
-//! Existing rows that do not fit a changed `kv.columns`.
+//! Warnings about a changed `kv.columns`. The broker itself refuses enforced columns that a table's rows do not fit.
 
 use std::sync::Arc;
 
@@ -11,7 +11,6 @@ use super::Impact;
 use crate::cluster_args::ClusterArgs;
 use crate::kv::existing_rows::ExistingRows;
 
-/// Misfits need consent only where the columns are enforced, because they can no longer be written back unchanged.
 pub(super) async fn assess(
     cluster: &Arc<Cluster>,
     args: &ClusterArgs,
@@ -38,23 +37,17 @@ pub(super) async fn assess(
             ));
         }
     }
+    if checks_rows && after.is_enforced() {
+        return;
+    }
     let misfits = async {
         ExistingRows::of(cluster, args, topic)
             .await?
             .misfits(&before, &after)
             .await
     };
-    let (list, effect) = match checks_rows && after.is_enforced() {
-        true => (
-            &mut impact.blockers,
-            "these rows stay, but an update must also correct them",
-        ),
-        false => (
-            &mut impact.warnings,
-            "these rows stay; a value that does not fit is read as if it had no declared type",
-        ),
-    };
-    list.extend(match misfits.await {
+    let effect = "these rows stay; a value that does not fit is read as if it had no declared type";
+    impact.warnings.extend(match misfits.await {
         Ok(misfits) => misfits.map(|text| format!("{text}\n  {effect}")),
         Err(problem) => Some(format!(
             "cannot check whether the rows of {topic} fit: {}",

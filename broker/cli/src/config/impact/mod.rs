@@ -1,7 +1,7 @@
 //! What a config change would delete or hide, determined before it is made.
 //!
-//! The broker itself checks what `kv.enable` and `kv.ttl.ms` do to a table's rows. A check that fails here needs confirmation like a
-//! loss: the user may have permission to alter a topic but not to read it.
+//! The broker itself checks what `kv.enable`, `kv.ttl.ms` and `kv.columns` do to a table's rows. A check that fails here needs
+//! confirmation like a loss: the user may have permission to alter a topic but not to read it.
 
 mod columns;
 mod retention;

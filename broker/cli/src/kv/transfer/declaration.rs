@@ -13,6 +13,7 @@ use weir_view::{PRECONDITION_FAILED, PRECONDITION_PREFIX};
 use super::log::Log;
 use super::{table_writer, with_hint};
 use crate::cluster_args::topic_setting;
+use crate::config::send_changes;
 use crate::error::{ToolError, bail};
 use crate::kv::columns::MAX_RETRIES;
 
@@ -89,7 +90,7 @@ async fn store(log: &Log, mut columns: String) -> Result<String, ClientError> {
             ConfigChange::Set(SETTING.to_owned(), columns.clone()),
             ConfigChange::Set(format!("{PRECONDITION_PREFIX}{SETTING}"), expected.clone()),
         ];
-        let conflict = match log.cluster.alter_configs(&Resource::topic(name), &change, false).await {
+        let conflict = match send_changes(&log.cluster, &Resource::topic(name), &change, false).await {
             Err(problem) if retries < MAX_RETRIES && problem.to_string().contains(PRECONDITION_FAILED) => problem,
             altered => return altered.map(|_| columns),
         };
