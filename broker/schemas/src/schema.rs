@@ -254,6 +254,16 @@ impl Schema {
         Ok([r#"{"schema":"#, &*schema, r#","payload":"#, json.as_str(), "}"].concat())
     }
 
+    /// The fields that resolution with this schema adds to a payload of `writer`, unless they are null: each one's name, and its
+    /// default or former name.
+    pub(crate) fn supplied_fields(&self, writer: &Schema) -> Vec<(String, String)> {
+        match (&self.inner, &writer.inner) {
+            (ParsedSchema::Avro(reader), ParsedSchema::Avro(writer)) => reader.supplied_fields(writer),
+            (ParsedSchema::Protobuf(reader), ParsedSchema::Protobuf(writer)) => reader.supplied_fields(writer),
+            _ => Vec::new(),
+        }
+    }
+
     pub(crate) fn connect_schema(&self, message: Option<&str>) -> String {
         match &self.inner {
             ParsedSchema::Avro(avro) => avro.connect_schema(),

@@ -121,6 +121,7 @@ impl Task {
         table: &Table,
         metadata: &Metadata,
     ) -> Result<Option<(Bytes, Batch)>, Paused> {
+        self.views.update_reader_schema(&self.replica.view, writer);
         let read_row = |key: &[u8]| {
             let value = match self.state.state_record_offset(key) {
                 Some(offset) => table.view_state_at(offset),

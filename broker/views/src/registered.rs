@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use schemas::registry::{State, ValueError, Values};
-use weir_view::{DecodeError, Envelope, SourceRecord};
+use weir_view::{DecodeError, Envelope, Format, SourceRecord, Writer};
 
 use super::{View, Views};
 
@@ -98,6 +98,27 @@ impl<'a> SchemaReader<'a> {
     fn newer_schema(&self, state: &State, value: &[u8]) -> Option<i32> {
         let ((id, _), latest) = (schemas::framed(value)?, state.latest_id(&self.value_subject)?);
         (id != latest && state.schema_ids(&self.value_subject).any(|it| it == id)).then_some(latest)
+    }
+}
+
+impl Views {
+    /// Tells the writer which schema supplies the defaults of the view's records. May block.
+    pub(super) fn update_reader_schema(&self, view: &View, writer: &mut Writer) -> Option<()> {
+        let definition = view.mapper.definition();
+        let resolves = definition.format == Format::Schema
+            && definition.version >= 2
+            && definition.unwrap != Some(Envelope::Debezium);
+        let registry = self.context.registry.get().filter(|_| resolves)?;
+        let (state, parsed) = registry
+            .snapshot(!view.has_read_registry.load(Ordering::Acquire))
+            .ok()?;
+        view.has_read_registry.store(true, Ordering::Release);
+        let subject = format!("{}-value", definition.source);
+        let latest = state.latest_id(&subject)?;
+        writer.set_reader_schema(definition, latest, |previous| {
+            Values::new(&state, parsed, 0).newly_supplied_fields(&subject, previous, latest)
+        });
+        Some(())
     }
 }
 

@@ -57,6 +57,9 @@ pub struct Checkpoint {
     pub(crate) accepted_schemas: Vec<i32>,
     /// Whether `"on_error":"skip"` is known to be a choice. Stored views without this field may have it as a default.
     pub(crate) may_skip: bool,
+    /// The latest version of the source's subject, which supplies defaults to the records that the view reads.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) reader_schema: Option<i32>,
     /// The latest truncate that names no table.
     #[serde(skip_serializing_if = "Option::is_none")]
     truncation: Option<Origin>,

@@ -148,6 +148,18 @@ impl Definition {
         self.window_ms.is_some() || lists.iter().any(|list| !list.is_empty())
     }
 
+    /// Whether a field with this name can affect the view's rows.
+    pub(crate) fn may_use(&self, field: &str) -> bool {
+        let lists = [&self.group_by, &self.sum, &self.avg, &self.min, &self.max];
+        let clauses = lists
+            .into_iter()
+            .flatten()
+            .chain(&self.condition)
+            .chain(&self.time_field);
+        let mut words = clauses.flat_map(|it| it.split(|c: char| !c.is_alphanumeric() && c != '_'));
+        !self.is_aggregate() || words.any(|word| word == field)
+    }
+
     /// The view's `kv.value`.
     pub fn value_format(&self) -> &'static str {
         match self.format {

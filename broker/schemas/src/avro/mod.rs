@@ -141,6 +141,30 @@ impl Type {
     }
 }
 
+impl Avro {
+    /// See [`Schema::supplied_fields`](crate::Schema::supplied_fields).
+    pub(crate) fn supplied_fields(&self, writer: &Avro) -> Vec<(String, String)> {
+        let mut supplied = Vec::new();
+        for (index, ty) in self.types.iter().enumerate() {
+            let Type::Record(name, fields) = ty else { continue };
+            let written = match index == self.root {
+                true => Some(&writer.types[writer.root]),
+                false => writer.types.iter().find(|it| it.type_name() == name.full),
+            };
+            let Some(Type::Record(_, written)) = written else {
+                continue;
+            };
+            let is_written = |name: &&String| written.iter().any(|it| it.name == **name);
+            for field in fields.iter().filter(|it| !is_written(&&it.name)) {
+                let default = field.default.as_ref().filter(|json| *json != "null");
+                let source = field.aliases.iter().find(is_written).or(default);
+                supplied.extend(source.map(|source| (field.name.clone(), source.clone())));
+            }
+        }
+        supplied
+    }
+}
+
 fn is_primitive(name: &str) -> bool {
     ["null", "boolean", "int", "long", "float", "double", "bytes", "string"].contains(&name)
 }

@@ -77,6 +77,25 @@ impl Proto {
         })
     }
 
+    /// See [`Schema::supplied_fields`](crate::Schema::supplied_fields).
+    pub(crate) fn supplied_fields(&self, writer: &Proto) -> Vec<(String, String)> {
+        let mut supplied = Vec::new();
+        for message in self.0.parent_pool().all_messages() {
+            let Some(written) = writer.0.parent_pool().get_message_by_name(message.full_name()) else {
+                continue;
+            };
+            for field in message.fields() {
+                let source = match written.get_field(field.number()) {
+                    Some(old) => (old.name() != field.name()).then(|| old.name().to_owned()),
+                    None if field.supports_presence() => field.field_descriptor_proto().default_value.clone(),
+                    None => Some(String::new()),
+                };
+                supplied.extend(source.map(|source| (field.name().to_owned(), source)));
+            }
+        }
+        supplied
+    }
+
     /// This file's version of another file's message, if `bytes` are valid for it.
     pub(super) fn message_that_reads(
         &self,

@@ -164,6 +164,25 @@ impl<'v> Values<'v> {
         versions.filter_map(|(_, it)| Some(self.cache.get_or_parse(self.state, it).ok()?.connect_schema(None)))
     }
 
+    /// The fields that the reader schema `new` adds to values of `subject`, and that `old` did not add with the same value.
+    pub fn newly_supplied_fields(&self, subject: &str, old: i32, new: i32) -> Vec<String> {
+        let versions = || self.state.versions(subject, true).map(|(_, it)| it);
+        let parse = |version: &Version| self.cache.get_or_parse(self.state, version).ok();
+        let [old, new] = [old, new].map(|id| versions().find(|it| it.id == id).and_then(parse));
+        let mut names = Vec::new();
+        for writer in versions().filter_map(parse) {
+            let [before, after] =
+                [&old, &new].map(|it| it.as_ref().map_or_else(Vec::new, |it| it.supplied_fields(&writer)));
+            names.extend(
+                after
+                    .into_iter()
+                    .filter(|it| !before.contains(it))
+                    .map(|(name, _)| name),
+            );
+        }
+        names
+    }
+
     /// Checks that each value decodes to a table row. The error includes the index of the first that does not.
     pub fn check_rows<B: AsRef<[u8]>>(
         mut self,

@@ -108,6 +108,25 @@ fn older_records_get_the_defaults_of_the_latest_schema() {
 }
 
 #[test]
+fn a_new_default_stops_the_views_whose_rows_lack_it() {
+    let weir = Weir::start();
+    run(&weir, "topic create t");
+    register(&weir, "t-value", "", &[("id", "int")]);
+    feed(&weir, "produce t -K =", "a=\0\0\0\0\x01\x02\n");
+    create(&weir, "v --from t --format schema");
+    create(&weir, "sums --from t --format schema --sum id");
+    assert_eq!(rows(&weir, "v"), json!({"a": {"id": 1}}));
+    wait(&weir, "sums");
+
+    register(&weir, "t-value", "", &[("id", "int"), ("tier", "int")]);
+    assert!(await_stopped(&weir, "v").contains("a value for the field tier"));
+    feed(&weir, "produce t -K =", "b=\0\0\0\0\x02\x04\x02\n");
+    assert_eq!(rows(&weir, "sums"), json!({"all": {"count": 2, "sum_id": 3}}));
+    run(&weir, "view resume v --accept-loss");
+    assert_eq!(rows(&weir, "v"), json!({"a": {"id": 1}, "b": {"id": 2, "tier": 1}}));
+}
+
+#[test]
 fn creation_tries_the_definition_on_a_sample() {
     let weir = Weir::start();
     run(&weir, "topic create t");

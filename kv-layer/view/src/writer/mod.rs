@@ -16,8 +16,8 @@ use bytes::{Buf, Bytes};
 use crate::checkpoint::MAX_RECENT_SKIPS;
 use crate::progress::Progress;
 use crate::{
-    AwaitedSchema, CHECKPOINT_KEY, Change, ChangeKind, Checkpoint, Loss, Mapper, Paused, Position, Share, Skip, State,
-    Stop, ViewRecord,
+    AwaitedSchema, CHECKPOINT_KEY, Change, ChangeKind, Checkpoint, Definition, Loss, Mapper, OnError, Paused, Position,
+    Share, Skip, State, Stop, ViewRecord,
 };
 use output::Output;
 use problem::Problem;
@@ -105,6 +105,32 @@ impl Writer {
     pub fn require_whole_source(&mut self) {
         let unread = self.draft.positions.iter_mut().filter(|p| **p == Position::EARLIEST);
         unread.for_each(|position| *position = Position::at(0));
+    }
+
+    /// Sets the latest version of the source's subject. The view stops if it uses a field that this version would have added to the
+    /// records that were already applied. `added_fields` returns those fields, given the previous version.
+    pub fn set_reader_schema(
+        &mut self,
+        definition: &Definition,
+        id: i32,
+        added_fields: impl FnOnce(i32) -> Vec<String>,
+    ) {
+        if self.draft.stop.is_some() {
+            return;
+        }
+        let previous = self.draft.reader_schema.replace(id).filter(|previous| *previous != id);
+        let has_records = || self.draft.positions.iter().any(|it| it.next > 0);
+        let Some(previous) = previous.filter(|_| definition.on_error == OnError::Stop && has_records()) else {
+            return;
+        };
+        if let Some(field) = added_fields(previous).iter().find(|it| definition.may_use(it)) {
+            let reason = format!(
+                "schema {id} gives earlier records of {} a value for the field {field:.64}, which they lacked when the view read them",
+                definition.source
+            );
+            // No record has this offset, so a resume accepts neither a record nor a gap.
+            self.stop(reason, Some((0, i64::MIN)));
+        }
     }
 
     /// Whether there are shares left to fold.
