@@ -110,6 +110,7 @@ macro_rules! run_all {
             types {
                 before_write_runs_on_every_write_path,
                 older_rows_are_converted_when_read_and_upgraded_once,
+                one_row_that_conversion_changes_fails_a_query,
             }
             watch {
                 row_that_stops_matching_is_reported_as_deleted,

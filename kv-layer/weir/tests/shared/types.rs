@@ -181,3 +181,13 @@ pub(crate) async fn older_rows_are_converted_when_read_and_upgraded_once(db: Wei
         (json!({"euros": -1}), &json!(600))
     );
 }
+
+pub(crate) async fn one_row_that_conversion_changes_fails_a_query(db: Weir) {
+    let free = Vec::from_iter((0..1_000).map(|id| ItemV2 { id, price: 0 }));
+    db.collection::<ItemV2>().put_many(&free).await.unwrap();
+    let items = db.collection::<Item>();
+    assert_eq!(items.find(|i| i.price.gte(100)).count().await, Ok(0));
+    db.collection().put(&ItemV2 { id: 1_000, price: 2 }).await.unwrap();
+    let error = items.find(|i| i.price.gte(100)).count().await.unwrap_err();
+    assert!(error.to_string().contains("upgrade()"), "{error}");
+}
