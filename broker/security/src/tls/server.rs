@@ -49,22 +49,21 @@ pub struct ClientCertificate {
 }
 
 impl ClientCertificate {
-    /// `config` has verified the chain in a handshake.
+    /// `config` has verified the chain in a handshake. A certificate that has expired by now may have been valid then,
+    /// so it causes another verification.
     pub fn new(chain: &[CertificateDer<'static>], config: Weak<ServerConfig>) -> Self {
         ClientCertificate {
-            verified: Mutex::new((next_expiry(chain, UnixTime::now()), config)),
+            verified: Mutex::new((next_expiry(chain, i64::MIN), config)),
             chain: chain.to_vec(),
         }
     }
 }
 
-fn next_expiry(chain: &[CertificateDer], now: UnixTime) -> i64 {
+fn next_expiry(chain: &[CertificateDer], from_secs: i64) -> i64 {
     let ends = chain
         .iter()
         .filter_map(|it| Some(CertificateInfo::parse(it)?.not_after));
-    ends.filter(|end| *end >= now.as_secs() as i64)
-        .min()
-        .unwrap_or(i64::MAX)
+    ends.filter(|end| *end >= from_secs).min().unwrap_or(i64::MAX)
 }
 
 impl Server {
@@ -114,7 +113,10 @@ impl Server {
         };
         let is_trusted = trust.verify_client_cert(leaf, issuers, now).is_ok();
         if is_trusted {
-            *verified = (next_expiry(&certificate.chain, now), Arc::downgrade(&state.config));
+            *verified = (
+                next_expiry(&certificate.chain, now.as_secs() as i64),
+                Arc::downgrade(&state.config),
+            );
         }
         is_trusted
     }

@@ -1,6 +1,7 @@
 //! Real handshakes, in memory.
 
 mod corpus;
+mod expiry;
 mod handshakes;
 mod names;
 mod reloads;
