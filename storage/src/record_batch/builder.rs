@@ -111,7 +111,8 @@ impl BatchBuilder {
         self
     }
 
-    pub(super) fn push_raw<'a>(
+    /// Like [`Self::push`], for header names that need not be UTF-8.
+    pub fn push_raw<'a>(
         &mut self,
         timestamp: i64,
         key: Option<&[u8]>,

@@ -134,16 +134,11 @@ fn push_dead_letter(
         ("__dlq.errors.message", message),
     ];
     let (key, value, original) = copy.map(|it| (it.key, it.value, it.headers)).unwrap_or_default();
-    let names: Vec<_> = original.iter().map(|it| String::from_utf8_lossy(&it.key)).collect();
-    let copied = names
-        .iter()
-        .zip(&original)
-        .map(|(name, it)| (&**name, it.value.as_deref()));
-    let mut all: Vec<_> = copied
-        .filter(|(name, _)| headers.iter().all(|(own, _)| own != name))
-        .collect();
-    all.extend(headers.map(|(name, text)| (name, Some(text.as_bytes()))));
-    batch.push(options.now_ms, key.as_deref(), value.as_deref(), &all);
+    let own = headers.map(|(name, text)| (name.as_bytes(), Some(text.as_bytes())));
+    let copied = original.iter().map(|it| (&it.key[..], it.value.as_deref()));
+    let copied = copied.filter(|(name, _)| own.iter().all(|(own, _)| own != name));
+    let all: Vec<_> = copied.chain(own).collect();
+    batch.push_raw(options.now_ms, key.as_deref(), value.as_deref(), all.into_iter());
 }
 
 // Aliases kept for API compatibility.

@@ -73,9 +73,20 @@ impl Fixture {
     }
 
     async fn produce(&self, value: &str) {
+        self.append(batch(value.as_bytes())).await;
+    }
+
+    /// The records of the topic `dead`.
+    fn dead_letters(&self) -> Vec<Record> {
+        let dead = self.node.context.node.topics().partition("dead", 0).unwrap();
+        let slice = dead.reader().read(0, dead.reader().high_watermark(), 1 << 20);
+        records(slice.unwrap().unwrap().read().unwrap().into())
+    }
+
+    async fn append(&self, batch: ProducedBatch) {
         let node = &self.node.context.node;
         let partition = node.topics().partition("jobs", 0).unwrap();
-        let end = node.append(&partition, &batch(value.as_bytes())).unwrap().end();
+        let end = node.append(&partition, &batch).unwrap().end();
         assert_eq!(Commit::new(partition, end).done().await, Committed::Yes);
     }
 
@@ -417,12 +428,6 @@ async fn dead_letters_wait_for_their_topic_and_carry_origin_and_cause() {
     env.node.create_topic("dead", 1, &[]).await;
     env.fetch(&mut consumer("one"), &[], 9, 0).await;
     env.await_start_offset(3).await;
-    let dead = env.node.context.node.topics().partition("dead", 0).unwrap();
-    let slice = dead
-        .reader()
-        .read(0, dead.reader().high_watermark(), 1 << 20)
-        .unwrap()
-        .unwrap();
     let summarize = |record: Record| {
         let texts = record
             .headers
@@ -434,15 +439,44 @@ async fn dead_letters_wait_for_their_topic_and_carry_origin_and_cause() {
             .collect::<Vec<_>>()
             .join("|")
     };
-    let letters: Vec<_> = records(slice.read().unwrap().into())
-        .into_iter()
-        .map(summarize)
-        .collect();
+    let letters: Vec<_> = env.dead_letters().into_iter().map(summarize).collect();
     let expected = [
         "jobs|0|0|workers|2|Offset delivery count exceeded the threshold.|job 0",
         "jobs|0|2|workers|1|Offset rejected by client.|job 2",
     ];
     assert_eq!(letters, expected);
+}
+
+#[tokio::test]
+async fn dead_letter_keeps_the_headers_of_its_record_except_an_earlier_origin() {
+    let env = Fixture::new(0, 0).await;
+    env.node.create_topic("dead", 1, &[]).await;
+    assert_eq!(env.configure("errors.deadletterqueue.topic.name", "dead").await, 0);
+    assert_eq!(
+        env.configure("errors.deadletterqueue.copy.record.enable", "true").await,
+        0
+    );
+    type Header<'a> = (&'a [u8], Option<&'a [u8]>);
+    let kept: [Header; 3] = [(b"trace", Some(b"1")), (b"trace", None), (b"\xff", Some(b"\xfe"))];
+    let earlier: Header = (b"__dlq.errors.topic", Some(b"older"));
+    let mut builder = BatchBuilder::new(Codec::None);
+    builder.push_raw(0, None, None, [kept[0], earlier, kept[1], kept[2]].into_iter());
+    let bytes = builder.build();
+    env.append(ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes))
+        .await;
+
+    let mut one = consumer("one");
+    env.acquire(&mut one, 9).await;
+    assert_eq!(env.ack(&mut one, &[REJECT]).await, 0);
+    env.await_start_offset(1).await;
+    let letter = env.dead_letters().remove(0);
+    let headers: Vec<Header> = letter
+        .headers
+        .iter()
+        .map(|it| (&it.key[..], it.value.as_deref()))
+        .collect();
+    assert_eq!((&headers[..3], headers.len()), (&kept[..], 9));
+    assert_eq!(headers[3], (earlier.0, Some(&b"jobs"[..])));
 }
 
 #[tokio::test]
