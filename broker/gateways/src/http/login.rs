@@ -21,7 +21,7 @@ pub struct Login {
 
 impl Login {
     /// The error message for an unauthenticated request.
-    pub const ASKED: &str = "this listener requires authentication: send a valid user and password (Authorization: Basic) or token (Bearer)";
+    pub const ASKED: &str = "this listener requires authentication: send a valid user and password (Authorization: Basic) or token (Bearer); Kerberos (Negotiate) needs TLS beyond loopback";
 
     pub fn new(connection: IncomingConnection) -> Self {
         Login {

@@ -1,5 +1,6 @@
 //! Authenticates clients of the other protocols, which send a plain password, a token or a Kerberos ticket.
 
+use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
@@ -117,15 +118,8 @@ impl IncomingConnection {
             return self.log_in(Credential::of_header(value)?).await;
         };
         let token = BASE64_STANDARD.decode(token).ok()?;
-        let is_private = self.authenticator.tls().is_some() || self.info().peer.ip().to_canonical().is_loopback();
-        let check = move |sasl: &Server| match is_private {
-            true => sasl.check_ticket(&token, now_ms()),
-            false => Err(Refusal {
-                told: String::new(),
-                reason: "a Kerberos token over HTTP could be replayed without TLS: use a SASL_SSL listener".to_owned(),
-                user: None,
-            }),
-        };
+        let (has_tls, peer) = (self.authenticator.tls().is_some(), self.info().peer.ip());
+        let check = move |sasl: &Server| require_private(sasl.check_ticket(&token, now_ms()), has_tls, peer);
         self.log_in_with(&[kerberos::MECHANISM], check).await
     }
 
@@ -163,6 +157,36 @@ impl IncomingConnection {
                 pre_auth.login_failed(original, &refusal).await;
                 None
             }
+        }
+    }
+}
+
+/// Refuses a Kerberos token that others could have read. It is `verified` even so: that puts it into the replay cache,
+/// so that they cannot use it on a listener with TLS.
+fn require_private<T>(verified: Result<T, Refusal>, has_tls: bool, peer: IpAddr) -> Result<T, Refusal> {
+    match has_tls || peer.to_canonical().is_loopback() {
+        true => verified,
+        false => Err(Refusal {
+            told: String::new(),
+            reason: "a Kerberos token over HTTP could be replayed without TLS: use a SASL_SSL listener".to_owned(),
+            user: None,
+        }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kerberos_over_http_needs_tls_beyond_loopback() {
+        let check = |has_tls, peer: &str| require_private(Ok(()), has_tls, peer.parse().unwrap());
+        for peer in ["127.0.0.1", "::1", "::ffff:127.0.0.1"] {
+            assert_eq!(check(false, peer), Ok(()), "{peer}");
+        }
+        for peer in ["192.0.2.1", "2001:db8::1", "::ffff:192.0.2.1"] {
+            assert_eq!(check(true, peer), Ok(()), "{peer}");
+            assert!(check(false, peer).unwrap_err().reason.contains("SASL_SSL"), "{peer}");
         }
     }
 }
