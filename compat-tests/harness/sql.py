@@ -2,6 +2,7 @@
 
 import json
 import os
+import shlex
 import shutil
 import socket
 import struct
@@ -224,9 +225,12 @@ def _secured(directory: Path) -> str:
         for table in ("users", "nothing"):
             _weir(broker, "acl", "allow", "ana", "read", f"topic:{table}", **admin)
         _call([str(PYTHON), "-B", str(SOURCES / "driver.py"), "session", ana])
+        delete = ["env", *map("=".join, admin.items()), str(Weir.binary), "user", "delete", "ana", "--yes", "-b", broker.bootstrap]
+        _call(["psql", "-X", ana, "-v", "VERBOSITY=verbose", "-c", "select 1", "-c", rf"\! {shlex.join(delete)}", "-c", "select 2"],
+              refusal="FATAL:  28000: the login has expired or was revoked")
     if not any("User:ana" in line and "Topic:nothing" in line for line in (directory / "audit").read_text().splitlines()):
         raise AssertionError("the audit log lacks the refusal")
-    return "TLS, a login, rules, the audit log, and a query called off"
+    return "TLS, a login, rules, the audit log, a query called off, and a deleted user"
 
 
 def _psycopg(name: str, broker: Broker) -> str:

@@ -33,6 +33,8 @@ pub enum Fault {
     NoColumn,
     /// There is no such prepared statement or portal.
     NoStatement,
+    /// The login has expired or was revoked.
+    Unauthenticated,
     /// The ACLs deny access.
     Denied,
     /// The statement would write, but SQL is read-only.
@@ -90,6 +92,7 @@ impl Fault {
             Fault::NoTopic => "42P01",
             Fault::NoColumn => "42703",
             Fault::NoStatement => "26000",
+            Fault::Unauthenticated => "28000",
             Fault::Denied => "42501",
             Fault::ReadOnly => "25006",
             Fault::Unsupported | Fault::Changed => "0A000",

@@ -76,6 +76,7 @@ impl Sql {
         result.map_err(|error| {
             let (status, code) = match error.fault {
                 Fault::NoTopic => (404, "not_found"),
+                Fault::Unauthenticated => (401, "unauthorized"),
                 Fault::Denied => (403, "forbidden"),
                 Fault::TooLarge => (413, "too_large"),
                 Fault::Memory => (507, "full"),

@@ -280,7 +280,7 @@ impl Source for CallerCatalog {
 /// Checks the login. A node with stale ACLs serves nothing, but the client should retry instead of giving up.
 fn check_caller(authorizer: &TableAuthorizer, caller: &Caller) -> Result<()> {
     if !caller.holds() {
-        return Err(Fault::Protocol.because("the login has expired or was revoked: reconnect"));
+        return Err(Fault::Unauthenticated.because("the login has expired or was revoked: reconnect"));
     }
     match authorizer.cannot_authorize(caller) {
         true => Err(unavailable(STALE_ACLS)),

@@ -53,7 +53,7 @@ pub(super) struct ResultCursor {
     running: Option<RunningQuery>,
     /// The current chunk, and how many of its rows have been sent.
     pending: Option<(Rows, usize)>,
-    has_warned: bool,
+    has_started: bool,
     has_ended: bool,
     tag: Option<&'static str>,
     config_changes: Option<Arc<Mutex<Vec<Change>>>>,
@@ -102,7 +102,9 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
                 _ => self.handle_message(frame).await,
             };
             match result {
-                Err(error) if matches!(error.fault, Fault::Ended | Fault::Protocol) => return Err(error),
+                Err(error) if matches!(error.fault, Fault::Ended | Fault::Protocol | Fault::Unauthenticated) => {
+                    return Err(error);
+                }
                 Err(error) => {
                     self.conn.write_error("ERROR", &error);
                     has_failed = true;
@@ -257,7 +259,10 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
     /// Sends up to `max_rows` rows, followed by `PortalSuspended` or `CommandComplete`.
     pub(super) async fn send_rows(&mut self, result: &mut ResultCursor, max_rows: usize) -> Result<()> {
         self.transaction.start_statement(now())?;
-        if !std::mem::replace(&mut result.has_warned, true) {
+        if std::mem::replace(&mut result.has_started, true) {
+            // A suspended portal may hold rows that were read before the login ended.
+            self.source.admit().await?;
+        } else {
             result.header.warnings.iter().for_each(|it| self.warn("01000", it));
         }
         let mut count = 0;
@@ -313,7 +318,7 @@ impl ResultCursor {
             header,
             running: None,
             pending: None,
-            has_warned: false,
+            has_started: false,
             has_ended: false,
             tag: query.tag,
             config_changes: None,

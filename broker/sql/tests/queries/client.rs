@@ -18,7 +18,7 @@ use super::memory::{Memory, SECRET};
 use super::protocol::message;
 
 pub(super) struct Client {
-    stream: DuplexStream,
+    pub(super) stream: DuplexStream,
     pub(super) key: sql::postgres::Key,
 }
 
@@ -100,6 +100,7 @@ fn cell(body: &mut Bytes) -> String {
 pub(super) struct Observed {
     pub(super) memory: Mutex<Arc<Memory>>,
     pub(super) is_denied: AtomicBool,
+    pub(super) is_revoked: AtomicBool,
     /// If set, the next read notifies `stalled` and never returns.
     pub(super) is_stalled: AtomicBool,
     pub(super) stalled: Notify,
@@ -137,6 +138,9 @@ impl Source for Observed {
     }
 
     async fn admit(&self) -> Result<()> {
+        if self.is_revoked.load(Relaxed) {
+            return Err(sql::Fault::Unauthenticated.because("revoked"));
+        }
         self.record("admit").admit().await
     }
 

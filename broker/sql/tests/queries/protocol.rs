@@ -1,10 +1,13 @@
-//! Malformed messages of the PostgreSQL protocol.
+//! Errors of the PostgreSQL protocol: malformed messages and revoked logins.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use super::LIMITS;
+use super::client::{Client, Observed};
 use super::memory::Memory;
 use sql::Engine;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 pub(super) fn message(letter: u8, body: &[u8]) -> Vec<u8> {
     [&[letter], &(body.len() as u32 + 4).to_be_bytes()[..], body].concat()
@@ -70,5 +73,33 @@ async fn corrupted_messages_never_panic() {
             changed[at] = byte;
             run_session(&engine, &changed).await;
         }
+    }
+}
+
+#[tokio::test]
+async fn revoked_login_ends_the_session_at_a_query_or_a_suspended_portal() {
+    let one_row = message(b'E', b"\0\0\0\0\x01");
+    for next in [message(b'Q', b"select 1\0"), one_row.clone()] {
+        let (engine, source) = (Arc::new(Engine::new(LIMITS)), Observed::new(Memory::default()));
+        let mut client = Client::connect(&engine, &source).await;
+        let start = [
+            message(b'P', b"\0select * from generate_series(1, 3)\0\0\0"),
+            message(b'B', &[0; 8]),
+            one_row.clone(),
+            message(b'H', b""),
+        ];
+        client.stream.write_all(&start.concat()).await.unwrap();
+        for tag in *b"12Ds" {
+            assert_eq!(client.message().await.0, tag);
+        }
+        source.is_revoked.store(true, Relaxed);
+        client.stream.write_all(&next).await.unwrap();
+        let (tag, error) = client.message().await;
+        let error = String::from_utf8_lossy(&error);
+        assert!(
+            tag == b'E' && error.contains("FATAL") && error.contains("C28000"),
+            "{error}"
+        );
+        assert!(client.stream.read_u8().await.is_err());
     }
 }
