@@ -7,9 +7,9 @@ import subprocess
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
-from http.client import HTTPConnection, parse_headers
+from http.client import HTTPConnection, IncompleteRead, parse_headers
 from pathlib import Path
 
 from . import install, java, paths
@@ -22,6 +22,8 @@ from .suite import Run, Suite
 RULES_TABLE = paths.SOURCES.parent / "broker/security/src/sasl/kerberos/rules.tsv"
 RULES = "sasl.kerberos.principal.to.local.rules"
 SERVICE = "kafka/localhost"
+# The clock skew in seconds for the check of expiry: a ticket stays valid for that long after its end.
+EXPIRY_SKEW = 5
 CLIENT = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "GSSAPI", "sasl.kerberos.service.name": "kafka"}
 BROKER = CLIENTS | {"sasl.kerberos.service.name": "kafka", "connections.max.reauth.ms": "3000"}
 
@@ -174,6 +176,16 @@ def _commands(kdc: Kdc) -> str:
     return "tables, a backup, new rules and a new key"
 
 
+def _new_token(kdc: Kdc, properties: dict[str, str], **variables: str) -> bytes:
+    """An unused HTTP token, as `weir kv` sends it."""
+    with socket.create_server(("127.0.0.1", 0)) as mock, ThreadPoolExecutor() as pool:
+        mock.settimeout(SECONDS)
+        pool.submit(_tool(kdc, mock.getsockname()[1], properties, **variables).run, "kv", "get", "rows", "key", status=1)
+        with mock.accept()[0] as connection, connection.makefile("rb") as request:
+            request.readline()
+            return base64.b64decode(parse_headers(request)["Authorization"].removeprefix("Negotiate "))
+
+
 def _tokens(kdc: Kdc) -> str:
     """A token is valid only whole, signed and once. As in the chart, the listener names no principal, and has no krb5.conf."""
     keytab, login = kdc.add("queue/localhost"), _login(kdc, "ana")
@@ -182,15 +194,7 @@ def _tokens(kdc: Kdc) -> str:
     service = {"sasl.kerberos.service.name": "queue"}
     module = f'com.sun.security.auth.module.Krb5LoginModule required keyTab="{keytab}";'
 
-    def new_token() -> bytes:
-        with socket.create_server(("127.0.0.1", 0)) as mock, ThreadPoolExecutor() as pool:
-            mock.settimeout(SECONDS)
-            pool.submit(_tool(kdc, mock.getsockname()[1], login | service).run, "kv", "get", "rows", "key", status=1)
-            with mock.accept()[0] as connection, connection.makefile("rb") as request:
-                request.readline()
-                return base64.b64decode(parse_headers(request)["Authorization"].removeprefix("Negotiate "))
-
-    token, other = new_token(), new_token()
+    token, other = _new_token(kdc, login | service), _new_token(kdc, login | service)
     ticket_at = 4 + int.from_bytes(token[:4], "big")
     with _Weir(kdc, service | {"sasl.enabled.mechanisms": "GSSAPI", "sasl.jaas.config": module},
                KRB5_CONFIG=str(kdc.directory / "missing")) as broker:
@@ -207,6 +211,27 @@ def _tokens(kdc: Kdc) -> str:
         assert twice == [200, 401], twice
         _refused(_tool(kdc, broker.port, login), "not for the listener's principal")
     return f"{len(damaged)} damaged tokens, a replay and a ticket for another service are refused"
+
+
+def _expiry(kdc: Kdc) -> str:
+    """An open watch ends with the ticket that opened it."""
+    lifetime, keytab = 10, kdc.add("ana")
+    with _Weir(kdc, _listener(kdc.add(SERVICE)) | {"connections.max.reauth.ms": "0"}) as broker:
+        admin = _tool(kdc, broker.port, _login(kdc, "admin"))
+        admin.run("kv", "create", "rows")
+        admin.run("kv", "put", "rows", "first", "{}")
+        token = _new_token(kdc, {}, KRB5CCNAME=str(kdc.kinit("ana", keytab, f"{lifetime}s")))
+        expired = time.monotonic() + lifetime + EXPIRY_SKEW + 2
+        with closing(HTTPConnection("127.0.0.1", broker.port, SECONDS)) as http:
+            http.request("GET", "/kv/rows?watch&current", headers={"Authorization": b"Negotiate " + base64.b64encode(token)})
+            events = http.getresponse()
+            assert any(b"first" in line for line in events)
+            time.sleep(max(0, expired - time.monotonic()))
+            admin.run("kv", "put", "rows", "hidden", "{}")
+            # The loop ends only with the stream.
+            with suppress(IncompleteRead):
+                assert not any(b"hidden" in line for line in events)
+    return f"a ticket of {lifetime} s"
 
 
 def _errors(kdc: Kdc) -> str:
@@ -272,14 +297,14 @@ def _link(kdc: Kdc) -> str:
 
 
 def _in_realm(directory: Path, check: Callable[[Kdc], str]) -> str:
-    with Kdc(directory) as kdc:
+    with Kdc(directory, EXPIRY_SKEW) if check is _expiry else Kdc(directory) as kdc:
         return check(kdc)
 
 
 def _run(run: Run, broker: Broker) -> None:
     checks: dict[str, Callable[[Kdc], str]] = {"clients": partial(_clients, run.kind)}
     if run.kind == "weir":
-        checks |= {"rules": _rules, "commands": _commands, "tokens": _tokens, "errors": _errors, "link": _link}
+        checks |= {"rules": _rules, "commands": _commands, "tokens": _tokens, "expiry": _expiry, "errors": _errors, "link": _link}
     for name, check in checks.items():
         run.check("kerberos", f"kerberos.{name}", partial(_in_realm, run.directory / "kerberos" / name, check))
 

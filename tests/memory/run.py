@@ -26,6 +26,7 @@ MIB = 1 << 20
 TIMEOUT = 900
 VALUE = "x" * 1_000_000
 TABLE = "-c cleanup.policy=compact -c kv.enable=true"
+HTTP2_DATA, HTTP2_HEADERS, HTTP2_RST_STREAM, HTTP2_SETTINGS, HTTP2_WINDOW_UPDATE = 0, 1, 3, 4, 8
 # Each is a pipeline whose working set or reply is far larger than the request.
 AMPLIFIERS = [
     ["SORT_RO m GET w*"],
@@ -40,6 +41,25 @@ AMPLIFIERS = [
     ["EVAL for\ti=1,900\tdo\tredis.call('rpush','l',redis.call('get','w1'))end 0"],
     ["EVAL local\tt={}for\ti=1,900\tdo\tt[i]=i..redis.call('get','w1')end 0"],
 ]
+
+
+def http2_frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
+    return len(payload).to_bytes(3) + bytes([kind, flags]) + stream.to_bytes(4) + payload
+
+
+def await_http2_frame(connection: socket.socket, kind: int) -> None:
+    def read(count: int) -> bytes:
+        data = b""
+        while len(data) < count:
+            data += (piece := connection.recv(count - len(data)))
+            assert piece, "the broker closed the connection"
+        return data
+
+    while True:
+        head = read(9)
+        read(int.from_bytes(head[:3]))
+        if head[3] == kind:
+            return
 
 
 class Broker:
@@ -81,6 +101,19 @@ class Broker:
         """Returns the connection without reading the response."""
         connection = socket.create_connection(("127.0.0.1", self.port), TIMEOUT)
         connection.sendall(request.encode())
+        return connection
+
+    def call_grpc(self, method: str, message: bytes) -> socket.socket:
+        """Returns the call's connection without reading the response."""
+        headers = {":method": "POST", ":scheme": "http", ":path": f"/weir.kv.v1.Kv/{method}", "content-type": "application/grpc"}
+        literals = "".join(f"\0{chr(len(name))}{name}{chr(len(value))}{value}" for name, value in headers.items())
+        connection = self.send("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
+        end_headers, end_stream = 4, 1
+        connection.sendall(
+            http2_frame(HTTP2_SETTINGS, 0, 0, b"")
+            + http2_frame(HTTP2_HEADERS, end_headers, 1, literals.encode())
+            + http2_frame(HTTP2_DATA, end_stream, 1, len(message).to_bytes(5) + message)
+        )
         return connection
 
     def await_memory(self, max_mib: int) -> None:
@@ -200,6 +233,30 @@ def streams() -> None:
         broker.await_memory(before + 25)
 
 
+def grpc_streams() -> None:
+    """gRPC calls that are not read end, so that other clients get their rows."""
+    with serve(250, f"--set=weir.memory.bytes={512 * MIB}") as broker:
+        broker.await_ready()
+        broker.cli(f"topic create t -p 1 {TABLE}")
+        broker.cli("produce t -K :", "".join(f'{n}:{{"v":"{VALUE[:900_000]}"}}\n' for n in range(3)))
+        assert broker.http("GET", "/kv/t?count") == 200
+        before, query = broker.now, b"\x0a\x03\x0a\x01t"
+        # A watch of the current rows, and a search in any order.
+        calls = [("Watch", query + b"\x10\x01"), ("Find", query + b"\x30\x01")]
+        with contextlib.ExitStack() as stack:
+            stalled = [stack.enter_context(broker.call_grpc(*call)) for call in calls * 125]
+            assert broker.http("GET", "/kv/t?all") == 200
+            for connection in stalled:
+                # The broker has begun each response. It sends no more than the initial flow-control window.
+                await_http2_frame(connection, HTTP2_DATA)
+            assert broker.http("GET", "/kv/t?all") == 200
+            first = stalled[0]
+            for stream in (0, 1):
+                first.sendall(http2_frame(HTTP2_WINDOW_UPDATE, 0, stream, (1 << 30).to_bytes(4)))
+            await_http2_frame(first, HTTP2_RST_STREAM)
+        broker.await_memory(before + 25)
+
+
 def subscribers() -> None:
     """Redis subscribers that do not read cost no copy of a message."""
     with serve(100) as broker, contextlib.ExitStack() as stack:
@@ -267,7 +324,8 @@ def everything() -> None:
 
 
 if __name__ == "__main__":
-    scenarios = {scenario.__name__: scenario for scenario in (redis, multi_get, forwarding, streams, subscribers, everything)}
+    functions = (redis, multi_get, forwarding, streams, grpc_streams, subscribers, everything)
+    scenarios = {scenario.__name__: scenario for scenario in functions}
     for name in sys.argv[2:] or scenarios:
         print(name, flush=True)
         scenarios[name]()

@@ -76,7 +76,7 @@ part_crash() {
 
 part_hostile() {
     WEIR_BIN=$weir check cargo_test --test hostile -- --test-threads=2 --skip attacks::
-    check tests/memory/run.py "$weir" redis multi_get forwarding streams subscribers
+    check tests/memory/run.py "$weir" redis multi_get forwarding streams grpc_streams subscribers
 }
 
 # These assert on latency under overload, which needs an optimized binary.

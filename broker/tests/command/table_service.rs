@@ -15,13 +15,13 @@ use crate::remote_cluster::start_cluster_with;
 use crate::tables::{http, start};
 
 /// A length-delimited protobuf field of less than 128 bytes.
-fn field(number: u8, value: impl AsRef<[u8]>) -> Vec<u8> {
+pub(crate) fn field(number: u8, value: impl AsRef<[u8]>) -> Vec<u8> {
     let value = value.as_ref();
     assert!(value.len() < 128);
     [&[number << 3 | 2, value.len() as u8], value].concat()
 }
 
-fn framed(message: &[u8]) -> Bytes {
+pub(crate) fn framed(message: &[u8]) -> Bytes {
     [&[0], &(message.len() as u32).to_be_bytes()[..], message]
         .concat()
         .into()

@@ -1,14 +1,24 @@
 //! Open connections lose their access with their password, certificate or ACL.
 
 use std::fs;
+use std::future::poll_fn;
 use std::io::{BufRead, BufReader, Write};
+use std::pin::Pin;
+use std::time::Duration;
 
+use axum::body::Body;
+use axum::http::Request;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use hyper::body::{Body as _, Frame, Incoming};
+use hyper::client::conn::http2;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use kafka_protocol::messages::{CreateDelegationTokenRequest, DescribeDelegationTokenRequest, FetchRequest};
 
 use super::certificates::fetch;
 use super::gateways::{ACL_SETTINGS, http_request, redis};
 use super::wire::{Conn, frame};
 use super::{SecuredBroker, TestCa, eventually};
+use crate::table_service::{field, framed};
 
 fn logged_in(broker: &SecuredBroker, user: &str) -> Conn {
     let mut wire = broker.plain("LOGIN");
@@ -50,6 +60,45 @@ fn deleted_user_or_changed_password_ends_sessions_of_every_protocol() {
         assert_eq!(redis(&mut client, &["GET a"], 1), ["-NOAUTH"]);
         assert!(events.all(|line| !line.contains("hidden")));
     }
+}
+
+async fn next_frame(body: &mut Incoming) -> Frame<bytes::Bytes> {
+    let frame = poll_fn(|cx| Pin::new(&mut *body).poll_frame(cx));
+    let frame = tokio::time::timeout(Duration::from_secs(60), frame).await;
+    frame.unwrap().unwrap().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleted_user_loses_its_grpc_streams_and_calls() {
+    const UNAUTHENTICATED: &str = "16";
+    let broker = SecuredBroker::start(&[]);
+    broker.weir.ok(&["user", "add", "carol"], "carol-secret\n");
+    broker.weir.ok(&["kv", "put", "rows", "first", "{}"], "");
+    let socket = tokio::net::TcpStream::connect(broker.address("LOGIN")).await.unwrap();
+    let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(socket));
+    let (mut sender, connection) = handshake.await.unwrap();
+    tokio::spawn(connection);
+    let watch = || {
+        let login = format!("Basic {}", BASE64_STANDARD.encode("carol:carol-secret"));
+        let request = Request::post("http://localhost/weir.kv.v1.Kv/Watch")
+            .header("content-type", "application/grpc")
+            .header("authorization", login);
+        request.body(Body::from(framed(&field(1, field(1, "rows"))))).unwrap()
+    };
+    let mut changes = sender.send_request(watch()).await.unwrap().into_body();
+    assert!(next_frame(&mut changes).await.is_data());
+
+    broker.weir.ok(&["user", "delete", "carol", "--yes"], "");
+    broker.weir.ok(&["kv", "put", "rows", "hidden", "{}"], "");
+    let trailers = loop {
+        match next_frame(&mut changes).await.into_data() {
+            Ok(data) => assert!(!String::from_utf8_lossy(&data).contains("hidden")),
+            Err(frame) => break frame.into_trailers().unwrap(),
+        }
+    };
+    assert_eq!(trailers["grpc-status"], UNAUTHENTICATED);
+    let again = sender.send_request(watch()).await.unwrap();
+    assert_eq!(again.headers()["grpc-status"], UNAUTHENTICATED);
 }
 
 #[test]
