@@ -6,7 +6,7 @@ use super::cell::{Kind, decode_text, is_integer_time, push_declared, unescape_fo
 use super::column::{ColumnProfile, Dialect};
 use super::decimal::Decimal;
 use super::header::{Column, Header, is_blank};
-use super::totals::{Totals, totals_label};
+use super::totals::{Totals, TotalsFinder};
 use crate::columns::{KEY, KEY_BASE64, OFFSET, VALUE, VALUE_BASE64, is_own};
 use crate::error::{INPUT_DESCRIPTION, quoted};
 use crate::json::{ObjectBuilder, push_text};
@@ -21,7 +21,8 @@ pub(crate) struct CsvReader<'f> {
     head: Header,
     kinds: Vec<Kind>,
     decimal: Option<Decimal>,
-    totals: Option<Totals>,
+    /// The rows of totals to skip, in order.
+    totals: Vec<At>,
 }
 
 impl<'f> CsvReader<'f> {
@@ -32,7 +33,7 @@ impl<'f> CsvReader<'f> {
         in_table: &FieldTypes,
         notes: &mut Vec<String>,
     ) -> Result<Option<Self>> {
-        let (decimal, totals) = (import.decimal, import.totals);
+        let decimal = import.decimal;
         let Some(head) = Header::read(file, import)? else {
             return Ok(None);
         };
@@ -57,7 +58,23 @@ impl<'f> CsvReader<'f> {
         head.cells
             .iter()
             .for_each(|cell| note_encoding(At::Line(head.line), cell));
-        let skipped = each_row(file, &head, totals, |at, cells| {
+        let finds_totals = import.totals.map_or(!head.is_export, |it| it == Totals::Skip);
+        let (mut finder, mut totals) = (TotalsFinder::default(), Vec::new());
+        let is_totals_row = |at: At, cells: &[Bytes], is_last: bool| {
+            if !finds_totals || !finder.is_totals_row(cells, is_last) {
+                return Ok(false);
+            }
+            if import.totals.is_none() {
+                let label = cells.iter().map(|it| it.trim_ascii()).find(|it| !it.is_empty());
+                return Err(at.error(format!(
+                    "{} may start a row of totals: leave out such rows with --totals skip, or import them with --totals keep",
+                    quoted(&*decode_text(label.unwrap_or_default()))
+                )));
+            }
+            totals.push(at);
+            Ok(true)
+        };
+        each_row(file, &head, is_totals_row, |at, cells| {
             for (cell, profile) in cells.iter().zip(&mut profile) {
                 note_encoding(at, cell);
                 profile.observe(at, &decode_text(cell), decimal);
@@ -73,7 +90,7 @@ impl<'f> CsvReader<'f> {
             )),
             (None, _) => {}
         }
-        notes.extend((skipped > 0).then(|| format!("rows of totals that were skipped: {skipped}")));
+        notes.extend((!totals.is_empty()).then(|| format!("rows of totals that were skipped: {}", totals.len())));
         let kinds = column_kinds(&head, &profile, in_table, decimal, notes)?;
         Ok(Some(CsvReader {
             file,
@@ -95,7 +112,9 @@ impl<'f> CsvReader<'f> {
         // Exclude topic exports, which have `_offset`: there, `_value` is empty in every row whose value is a JSON
         // object.
         let has_byte_values = head.is_export && head.columns.iter().all(|column| column.name != OFFSET);
-        each_row(self.file, head, self.totals, |at, cells| {
+        let mut totals = self.totals.iter().peekable();
+        let is_totals_row = |at: At, _: &[Bytes], _: bool| Ok(totals.next_if_eq(&&at).is_some());
+        each_row(self.file, head, is_totals_row, |at, cells| {
             object.clear();
             for ((cell, column), kind) in cells.iter().zip(&head.columns).zip(&self.kinds) {
                 let is_trimmed = head.is_padded || *kind != Kind::Text;
@@ -121,7 +140,6 @@ impl<'f> CsvReader<'f> {
             }
             visit(at, object.close())
         })
-        .map(drop)
     }
 }
 
@@ -153,18 +171,38 @@ fn column_kinds(
     kinds.collect()
 }
 
-/// Calls `visit` for each data row, after checking its number of cells. Returns how many rows of totals it has skipped.
+/// Calls `visit` for each data row, after checking its number of cells. `is_skipped` also gets whether a row is the last one.
 fn each_row(
     file: &TextFile<'_>,
     head: &Header,
-    totals: Option<Totals>,
+    mut is_skipped: impl FnMut(At, &[Bytes], bool) -> Result<bool>,
     mut visit: impl FnMut(At, &[Bytes]) -> Result<()>,
-) -> Result<u64> {
-    let (finds_totals, mut skipped) = (totals.map_or(!head.is_export, |it| it == Totals::Skip), 0);
+) -> Result<()> {
     let rows = Rows::new(head.separator, INPUT_DESCRIPTION);
     let (mut rows, mut whole) = (rows.with_unchecked_lines(head.line), Vec::new());
     // Rows need no cells for the header's trailing empty columns.
     let (needed, count) = (head.used_cells(), head.columns.len());
+    let mut check_and_visit = |(line, cells): (u64, Vec<Bytes>), is_last: bool| {
+        let at = At::Line(line);
+        if is_skipped(at, &cells, is_last)? {
+            return Ok(());
+        }
+        if cells.len() < needed || !is_blank(cells.get(count..).unwrap_or_default()) {
+            return Err(at.error(format!(
+                "found {} cells, but the header on line {} has {needed} columns: add the missing cells, or quote cells that \
+                 contain {:?}",
+                cells.len(),
+                head.line,
+                char::from(head.separator)
+            )));
+        }
+        if !head.is_export && cells == head.cells {
+            return Err(at.error("the header is repeated, as in concatenated files: remove this line"));
+        }
+        visit(at, &cells)
+    };
+    // A row is held back until it is known whether another one follows.
+    let mut held = None;
     split::for_each_chunk(file.reader_from_start()?, |chunk| {
         let outcome = rows.push(chunk, &mut whole);
         for (line, cells) in whole.drain(..) {
@@ -172,35 +210,17 @@ fn each_row(
                 true => cells.iter().all(Bytes::is_empty),
                 false => is_blank(&cells),
             };
-            if line <= head.line || is_empty {
-                continue;
+            if line > head.line
+                && !is_empty
+                && let Some(previous) = held.replace((line, cells))
+            {
+                check_and_visit(previous, false)?;
             }
-            let at = At::Line(line);
-            if finds_totals && let Some(label) = totals_label(&cells) {
-                if totals.is_none() {
-                    return Err(at.error(format!(
-                        "{} may label a row of totals: leave out such rows with --totals skip, or import them with --totals keep",
-                        quoted(&*decode_text(label))
-                    )));
-                }
-                skipped += 1;
-                continue;
-            }
-            if cells.len() < needed || !is_blank(cells.get(count..).unwrap_or_default()) {
-                return Err(at.error(format!(
-                    "found {} cells, but the header on line {} has {needed} columns: add the missing cells, or quote cells that \
-                     contain {:?}",
-                    cells.len(),
-                    head.line,
-                    char::from(head.separator)
-                )));
-            }
-            if !head.is_export && cells == head.cells {
-                return Err(at.error("the header is repeated, as in concatenated files: remove this line"));
-            }
-            visit(at, &cells)?;
+        }
+        if let Some(previous) = held.take_if(|_| outcome.is_err()) {
+            check_and_visit(previous, false)?;
         }
         outcome.map_err(Error::File)
     })?;
-    Ok(skipped)
+    held.map_or(Ok(()), |last| check_and_visit(last, true))
 }

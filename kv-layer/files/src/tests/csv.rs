@@ -102,6 +102,8 @@ fn rows_of_totals_need_a_decision() {
         "Gesamtergebnis",
         "North Total",
         "Total (EUR)",
+        "Total 2026",
+        "Summe Q1",
         "合計",
     ] {
         let text = format!("item,n\ntea,1\n{label},1.000\nTotal Recall,2\n");
@@ -123,6 +125,41 @@ fn rows_of_totals_need_a_decision() {
             ]
         );
         assert_eq!(read(Some(Totals::Keep)).unwrap().0.len(), 3);
+    }
+}
+
+#[test]
+fn rows_of_totals_are_recognized_by_their_sums() {
+    for (rows, line) in [
+        ("tea;450;\nrice;500;\nAlles;950;", 4),
+        ("tea;1;4,50 €\nrice;2;1.000,25 €\nΣ;3;1.004,75 €", 4),
+        ("a;10;2.5\nb;-5;3.5\nc;30;6\nOverall;35;4.0\n;;", 5),
+        ("a;20.33;\nb;33.33;\nc;46.33;\nAll;100.00;", 5),
+        ("1;10;\n2;20;\nAll;30;", 4),
+        ("a;1;\nb;2;\nTotal sales;3;\nc;7;", 4),
+    ] {
+        let text = format!("item;n;price\n{rows}\n");
+        let problem = lines(&text, &options(&["item"])).unwrap_err();
+        assert!(
+            problem.starts_with(&format!("line {line}:")) && problem.contains("--totals skip"),
+            "{text}{problem}"
+        );
+        let mut import = FileImport::new(options(&["item"]));
+        import.totals = Some(Totals::Skip);
+        let (kept, notes) = lines_of(import.read(file_of(text.as_bytes()), FieldTypes::default())).unwrap();
+        assert_eq!(kept.len(), rows.lines().filter(|row| *row != ";;").count() - 1);
+        assert!(notes.contains("rows of totals that were skipped: 1"), "{notes}");
+    }
+    for rows in [
+        "a;1;10\nb;2;20\nc;3;30",
+        "a;3;0\nb;4;0\nc;7;0",
+        "1;450;\n2;500;\n3;950;",
+        "a;450;\nb;500;\nc;950;\nd;20;",
+        "a;450;\nb;450;",
+        "a;450;\nb;500;\nTotal Recall;951;",
+    ] {
+        let (kept, _) = lines(&format!("item;n;price\n{rows}\n"), &options(&["item"])).unwrap();
+        assert_eq!(kept.len(), rows.lines().count());
     }
 }
 
