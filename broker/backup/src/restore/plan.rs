@@ -26,6 +26,8 @@ const MISSING_RECORDS_NOTE: &str =
     "records from before that time may be missing: they were deleted before they were backed up";
 const ENDS_EARLY_NOTE: &str =
     "truncated before that time, at records that were compacted away; transactions may be partially restored";
+const DATED_AHEAD_NOTE: &str = "records from before that time may be missing: they follow one that is dated later (correct the \
+    producer's clock, or set message.timestamp.type=LogAppendTime)";
 const OLD_OFFSETS_NOTE: &str = "group offsets were compacted away: some may be older than that time, or missing";
 const TRUNCATED_NOTE: &str = "only the earlier backup applies, because the log was truncated before the later one";
 const DELETED_NOTE: &str = "restored from the earlier backup, because it was deleted before the later one";
@@ -40,6 +42,9 @@ pub(super) const UNTIERED_NOTE: &str = "was tiered, and is restored with all rec
     belongs to the old cluster, so set a new weir.remote.store, then remote.storage.enable=true on the topic";
 pub(super) const ONE_REPLICA_NOTE: &str =
     "restored with one replica; in a cluster, add the others with `weir cluster replicate`";
+
+const MAX_AHEAD_SETTING: &str = "message.timestamp.after.max.ms";
+const DEFAULT_MAX_AHEAD_MS: i64 = 3_600_000;
 
 /// The topics, offset ranges and cluster state that a restore writes.
 #[derive(Debug, Default)]
@@ -122,7 +127,8 @@ impl Plan {
             });
         }
         if !wanted.accepts_loss {
-            let inexact = [MISSING_RECORDS_NOTE, TRUNCATED_NOTE].map(|note| Some((note, notes.get(note)?.clone())));
+            let inexact = [MISSING_RECORDS_NOTE, TRUNCATED_NOTE, DATED_AHEAD_NOTE]
+                .map(|note| Some((note, notes.get(note)?.clone())));
             let mut causes = format_notes(inexact.into_iter().flatten().collect::<BTreeMap<_, _>>());
             if around.later.is_none() && wanted.until_ms.is_some_and(|until_ms| until_ms > first.taken_ms) {
                 causes.push("there is no backup after it; take one if the cluster still runs".to_owned());
@@ -250,7 +256,8 @@ impl AdjacentBackups {
             for range in &mut topic.ranges {
                 range.end = range.end.min(range.max_end);
             }
-            if has_grown || self.earlier.is_none() || is_internal_topic(&later.name) {
+            let may_have_records = same.is_none() && topic.notes.iter().any(|(note, _)| *note == DATED_AHEAD_NOTE);
+            if has_grown || may_have_records || self.earlier.is_none() || is_internal_topic(&later.name) {
                 return Ok(Some(topic));
             }
             if same.is_some() {
@@ -285,6 +292,10 @@ impl AdjacentBackups {
             (topic.ranges).push(RestoreRange::new(&later.name, GroupId { topic_id, partition }, &empty));
         }
         let is_compacted = later.is_compacted || earlier.is_some_and(|earlier| earlier.is_compacted);
+        let max_ahead = (later.settings.get(MAX_AHEAD_SETTING)).or(later.inherited.get(MAX_AHEAD_SETTING));
+        let max_ahead_ms = max_ahead.and_then(|ms| ms.trim().parse().ok());
+        let max_ahead_ms = max_ahead_ms.unwrap_or(DEFAULT_MAX_AHEAD_MS);
+        let times = (self.until_ms, self.later.as_ref().map_or(i64::MAX, |it| it.taken_ms));
         let pairs = topic.ranges.iter_mut().zip(&later.partitions).enumerate();
         let extended = stream::iter(pairs).map(|(index, (range, backup))| async move {
             if previous
@@ -298,7 +309,11 @@ impl AdjacentBackups {
                 None if index >= previous.len() && backup.start > 0 && !is_internal_topic(&range.topic) => {
                     Some(MISSING_RECORDS_NOTE)
                 }
-                None => None,
+                None if is_internal_topic(&range.topic) => None,
+                None => {
+                    let is_dated_ahead = range.ends_at_future_timestamp(store, times, max_ahead_ms).await?;
+                    is_dated_ahead.then_some(DATED_AHEAD_NOTE)
+                }
                 Some(_) if !is_compacted => Some(MISSING_RECORDS_NOTE),
                 // A group with older offsets rereads records but loses none, so stale offsets are better than none.
                 Some(hole) if range.topic == CONSUMER_OFFSETS_TOPIC => {

@@ -68,6 +68,26 @@ fn restore_to_a_time_after_the_last_backup_needs_consent() {
 }
 
 #[test]
+fn restore_to_a_time_does_not_end_silently_at_a_record_dated_ahead() {
+    // A record from before the target time follows it, or it is newer than the backup.
+    for (ahead_ms, following) in [(60_000, 2..4), (600_000, 2..2)] {
+        let rig = Fixture::new();
+        rig.backup().unwrap();
+        rig.write(0, 0..1);
+        rig.cluster.0.borrow_mut().now_ms += ahead_ms;
+        rig.write(0, 1..2);
+        rig.cluster.0.borrow_mut().now_ms -= ahead_ms;
+        rig.write(0, following.clone());
+        let until_ms = rig.run_steps(&[]);
+        rig.backup().unwrap();
+        assert_eq!(rig.restored_values(lossy(&rig, until_ms)), [0]);
+        if !following.is_empty() {
+            assert_eq!(rig.restored_values(until(until_ms + ahead_ms)), [0, 1, 2, 3]);
+        }
+    }
+}
+
+#[test]
 fn incremental_backup_copies_only_new_records() {
     let rig = Fixture::new();
     rig.write(0, 0..20);
