@@ -10,6 +10,7 @@
 
 mod conditional;
 mod error;
+mod id_collision;
 mod row_validation;
 mod schema_validation;
 mod table_wait;
@@ -519,6 +520,7 @@ impl ProduceJob {
             Err(AppendError::Held) => table_wait::retry_while_blocked(&self.context, partition, append),
             appended => appended,
         };
+        id_collision::check(node, partition, &batch, &appended)?;
         let appended = appended.map_err(|error| ProduceError {
             error: errors::unless_deleted(errors::of_append(&error), node, partition.id.topic_id),
             message: Some(error.to_string()),

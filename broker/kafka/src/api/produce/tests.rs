@@ -4,11 +4,14 @@ use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsRe
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, ProduceRequest, ProduceResponse};
+use node::metadata::decide::SKIPPED_PRODUCER_IDS;
+use node::metadata::record::{ProducerIdsRecord, Record};
 use storage::compression::Codec;
 use storage::record_batch::BatchBuilder;
 use weir_network::connection::Outcome;
 
 use crate::api::test_node::{self, TestNode, batch, name, text};
+use crate::controller::decide::Decision;
 
 pub(super) fn request(topics: &[(&str, &[(i32, Bytes)])]) -> ProduceRequest {
     let topics = topics.iter().map(|(topic, partitions)| {
@@ -50,6 +53,32 @@ async fn rejects_client_writes_to_internal_topics() {
         let partition = node.context.node.topics().partition(topic, 0).unwrap();
         assert_eq!(partition.reader().end_offset(), 0, "{topic}");
     }
+}
+
+#[tokio::test]
+async fn batch_of_another_producer_with_an_id_from_before_a_link_is_no_duplicate() {
+    let node = TestNode::start(&[]);
+    let skipped = node.context.node.propose(|_| Decision {
+        records: vec![Record::ProducerIds(ProducerIdsRecord {
+            broker_id: 1,
+            broker_epoch: -1,
+            next_producer_id: 2 * SKIPPED_PRODUCER_IDS,
+        })],
+        response: (),
+    });
+    skipped.unwrap();
+    node.create_topic("a", 1, &[]).await;
+    let send = async |epoch: i16, value: &[u8]| {
+        let mut records = BatchBuilder::new(Codec::None).producer(7, epoch, 0);
+        records.push(1, None, Some(value), &[]);
+        let result = produce(&node, &[("a", &[(0, records.build())])]).await;
+        (result[0].1.error_code, result[0].1.base_offset)
+    };
+    assert_eq!(send(0, b"mirrored").await, (0, 0));
+    assert_eq!(send(0, b"mirrored").await, (0, 0));
+    let out_of_order = ResponseError::OutOfOrderSequenceNumber.code();
+    assert_eq!(send(0, b"local").await, (out_of_order, -1));
+    assert_eq!(send(1, b"local").await, (0, 1));
 }
 
 #[tokio::test]
