@@ -126,3 +126,42 @@ fn table_restore_does_not_stop_at_a_record_dated_ahead() {
     );
     assert!(error.contains("out of order"), "{error}");
 }
+
+#[test]
+fn a_topic_that_is_taken_over_after_its_tombstones_may_have_expired_is_not_promoted() {
+    let (old, new) = (Weir::start(), Weir::start());
+    let two_days_ago = moment() - 2 * 86_400_000;
+    for (topic, ms) in [("stale", two_days_ago), ("fresh", moment())] {
+        ok(
+            &old,
+            &format!("topic create {topic} -p 1 --config cleanup.policy=compact"),
+            "",
+        );
+        let record = format!("{{\"key\":\"k\",\"value\":\"v\",\"timestamp\":{ms}}}\n");
+        ok(&old, &format!("produce {topic} --input json"), &record);
+    }
+    ok(
+        &new,
+        &format!("link create out --bootstrap {} --topics stale,fresh", old.kafka),
+        "",
+    );
+    ok(&new, "link promote out --wait=120", "");
+    for topic in ["stale", "fresh"] {
+        ok(&new, &format!("produce {topic} -K : -Z"), "k:\n");
+    }
+    let back = format!(
+        "link create back --bootstrap {} --topics stale,fresh --take-over",
+        new.kafka
+    );
+    ok(&old, &back, "");
+    let deadline = Instant::now() + Duration::from_secs(120);
+    loop {
+        let status = old.cli(&["link", "status", "back", "--output=json"]).out;
+        let status: serde_json::Value = serde_json::from_str(&status).unwrap_or_default();
+        if status["obstacles"] == serde_json::json!(["deletions may have been missed: stale"]) {
+            break;
+        }
+        assert!(Instant::now() < deadline, "{status}");
+        std::thread::sleep(Duration::from_millis(200));
+    }
+}

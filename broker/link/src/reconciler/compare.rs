@@ -14,6 +14,7 @@ use node::metadata::quorum::topic_default;
 
 use super::CONCURRENCY;
 use super::groups::Offsets;
+use super::tombstones::initial_checkpoint;
 use super::topics::{self, LocalCluster, Plan, SourceTopic};
 use crate::links::Link;
 use crate::report::{Comparison, TopicComparison, reports};
@@ -25,6 +26,7 @@ pub(super) async fn sync_topics(
     link: &Link,
     (source, local): (&Cluster, &Cluster),
     may_add: bool,
+    previous_round_ms: Option<i64>,
     result: &mut Comparison,
 ) -> Result<Vec<TopicPartition>, String> {
     let all = async || source.metadata(None, false).await;
@@ -85,12 +87,16 @@ pub(super) async fn sync_topics(
                 .get(name)
                 .unwrap_or(&theirs.replicas);
         }
-        let plan = {
+        let mut plan = {
             let image = link.node.image();
             let ours = image.topic(name).map(|it| it.partitions.len());
             let ours = ours.map(|partitions| (partitions, image.overrides(ResourceType::Topic, name)));
             topics::plan_topic_changes(&link.definition, &theirs, ours, cluster)?
         };
+        if !plan.changes.is_empty() {
+            let checkpoint = initial_checkpoint(link, (source, local), &theirs, previous_round_ms).await;
+            plan.changes.extend(checkpoint.map_err(|it| it.to_string())?);
+        }
         apply_plan(local, name, &plan)
             .await
             .map_err(|it| format!("this cluster: {it}"))?;

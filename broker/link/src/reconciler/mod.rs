@@ -33,7 +33,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(30);
 /// Maximum number of concurrent requests.
 const CONCURRENCY: usize = 16;
 
-/// State kept between rounds. Losing it is harmless.
+/// State kept between rounds. Losing it is safe.
 #[derive(Default)]
 struct Reconciler {
     source: Option<Arc<Cluster>>,
@@ -42,6 +42,8 @@ struct Reconciler {
     tombstones: TombstoneLossDetector,
     /// The source's end offsets, and when they last changed.
     ends: Option<(Offsets, Instant)>,
+    /// When the last round began that has compared the topics.
+    compared_ms: Option<i64>,
 }
 
 /// Runs reconciliation rounds whenever this node is the controller, until the future is dropped.
@@ -126,9 +128,11 @@ impl Reconciler {
             ));
         }
         // No mirror is created before the ACLs that deny access to it.
-        let mirrored = compare::sync_topics(link, both, acls.is_ok(), result)
+        let began_ms = link.node.clock().wall_ms();
+        let mirrored = compare::sync_topics(link, both, acls.is_ok(), self.compared_ms, result)
             .await
             .map_err(source_error)?;
+        self.compared_ms = Some(began_ms);
         let (queried_at, queried_ms) = (Instant::now(), link.node.clock().wall_ms());
         let (source_ends, local_ends) = compare::end_offsets(&mirrored, both, result)
             .await

@@ -3,15 +3,19 @@
 //! The source keeps tombstones and transaction markers for `delete.retention.ms`. Each mirror therefore stores a
 //! checkpoint of when it was last caught up. If the checkpoint gets older than that while the source receives records,
 //! it is never renewed, so the warning survives restarts until an operator clears it.
+//!
+//! A topic that already has records when it becomes a compacted mirror gets its first checkpoint with that change: see
+//! [`initial_checkpoint`].
 
 use std::collections::BTreeMap;
 
-use client::Cluster;
-use client::admin::{ConfigChange, Resource, TopicPartition};
+use client::admin::{ConfigChange, OffsetSpec, Resource, TopicPartition};
+use client::{ClientError, Cluster};
 use node::config::topic::{TopicConfig, TopicKind};
 use node::metadata::image::ResourceType;
 
 use super::groups::Offsets;
+use super::topics::SourceTopic;
 use crate::links::Link;
 use crate::report::Comparison;
 use crate::topic_settings;
@@ -42,6 +46,75 @@ impl CaughtUpCheckpoint {
             retention_ms: numbers.next()??,
         })
     }
+
+    fn to_change(self) -> ConfigChange {
+        let value = format!("{}/{}/{}", self.at_ms, self.offsets, self.retention_ms);
+        ConfigChange::Set(topic_settings::CAUGHT_UP.to_owned(), value)
+    }
+}
+
+/// The first checkpoint of the local topic, if it exists, is about to be taken over or to become compacted, and its source is
+/// compacted. `previous_round_ms` is when the previous round began, in which the source was not compacted yet.
+pub(super) async fn initial_checkpoint(
+    link: &Link,
+    both: (&Cluster, &Cluster),
+    source: &SourceTopic,
+    previous_round_ms: Option<i64>,
+) -> Result<Option<ConfigChange>, ClientError> {
+    let setting = |name: &str| source.settings.iter().find(|it| it.name == name)?.value.as_deref();
+    let image = std::sync::Arc::clone(&link.node.image());
+    let is_compacted = setting("cleanup.policy").is_some_and(|it| it.contains("compact"));
+    let Some(topic) = image.topic(&source.name).filter(|_| is_compacted) else {
+        return Ok(None);
+    };
+    let settings = image.overrides(ResourceType::Topic, &source.name);
+    let config = TopicConfig::resolve(&link.home.settings(), settings, TopicKind::User);
+    let retention_ms = setting("delete.retention.ms").and_then(|ms| ms.parse().ok());
+    let mut checkpoint = CaughtUpCheckpoint {
+        at_ms: previous_round_ms.unwrap_or(0),
+        offsets: -1,
+        retention_ms: retention_ms.unwrap_or(0).max(MIN_TOMBSTONE_RETENTION_MS),
+    };
+    if !settings.contains_key(topic_settings::LINK) {
+        let partitions = (0..topic.partitions.len() as i32).map(|index| (source.name.clone(), index));
+        let now_ms = link.node.clock().wall_ms();
+        (checkpoint.at_ms, checkpoint.offsets) =
+            last_caught_up(both, partitions.collect(), now_ms, checkpoint.retention_ms).await?;
+    } else if config.cleanup_policy.compact || settings.contains_key(topic_settings::CAUGHT_UP) {
+        return Ok(None);
+    }
+    Ok(Some(checkpoint.to_change()))
+}
+
+/// Returns a time at which a topic that is taken over still had all of the source's records, or 0 if that was longer than
+/// `retention_ms` ago, and the sum of its end offsets. The records that a partition lacks are newer than those that it has.
+async fn last_caught_up(
+    (source, local): (&Cluster, &Cluster),
+    mut partitions: Vec<TopicPartition>,
+    now_ms: i64,
+    retention_ms: i64,
+) -> Result<(i64, i64), ClientError> {
+    let query = |partitions: &[TopicPartition], spec: OffsetSpec| -> Vec<_> {
+        partitions.iter().map(|at| (at.clone(), spec)).collect()
+    };
+    let latest = query(&partitions, OffsetSpec::Latest);
+    let (theirs, ours) = (
+        source.offsets(&latest, false).await?,
+        local.offsets(&latest, false).await?,
+    );
+    let offsets = sum(&ours.values().flatten().copied().collect::<Vec<_>>());
+    partitions.retain(|at| ours.get(at) != Some(&Some(0)) && ours.get(at) != theirs.get(at));
+    for step in 0..CHECKPOINTS_PER_RETENTION {
+        let at_ms = now_ms.saturating_sub(retention_ms / CHECKPOINTS_PER_RETENTION * step);
+        let newer = local
+            .offsets(&query(&partitions, OffsetSpec::Time(at_ms)), false)
+            .await?;
+        partitions.retain(|at| newer.get(at).is_none_or(Option::is_none));
+        if partitions.is_empty() {
+            return Ok((at_ms, offsets));
+        }
+    }
+    Ok((0, offsets))
 }
 
 fn sum(ends: &[i64]) -> i64 {
@@ -127,6 +200,10 @@ impl TombstoneLossDetector {
         for partitions in mirrored.chunk_by(|a, b| a.0 == b.0) {
             let name = &partitions[0].0;
             let settings = image.overrides(ResourceType::Topic, name);
+            // A topic that is being taken over does not have the source's settings yet.
+            if !settings.contains_key(topic_settings::LINK) || topic_settings::is_unverified(settings) {
+                continue;
+            }
             let config = TopicConfig::resolve(&broker, settings, TopicKind::User);
             let stored = settings.get(topic_settings::CAUGHT_UP);
             let ends = |all: &Offsets| partitions.iter().map(|at| all.get(at).copied()).collect();
@@ -144,10 +221,7 @@ impl TombstoneLossDetector {
             {
                 None if stored.is_none() => continue,
                 None => ConfigChange::Unset(topic_settings::CAUGHT_UP.to_owned()),
-                Some(CheckpointAction::Persist(it)) => ConfigChange::Set(
-                    topic_settings::CAUGHT_UP.to_owned(),
-                    format!("{}/{}/{}", it.at_ms, it.offsets, it.retention_ms),
-                ),
+                Some(CheckpointAction::Persist(it)) => it.to_change(),
                 Some(CheckpointAction::Remember(known)) => {
                     self.0.insert(name.clone(), known);
                     continue;
@@ -167,7 +241,7 @@ impl TombstoneLossDetector {
 
 fn missed_tombstones_warning(topic: &str) -> String {
     format!(
-        "the mirror lagged for longer than delete.retention.ms and may contain keys that were deleted at the source: {}; or accept \
+        "the mirror lagged or was detached for longer than delete.retention.ms and may contain keys that were deleted at the source: {}; or accept \
          that with `weir config set --unset {} --topic {topic}`",
         topic_settings::RECREATE_ADVICE,
         topic_settings::CAUGHT_UP
