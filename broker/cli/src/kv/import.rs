@@ -58,7 +58,7 @@ pub(super) struct ImportArgs {
     /// CSV decimal separator: point reads 1,234.5 as a number, comma reads 1.234,5 [default: detected; an ambiguous file is an error]
     #[arg(long, value_name = "point|comma")]
     decimal: Option<Decimal>,
-    /// Skip or keep CSV rows with a label such as Total [default: such a row is an error]
+    /// Skip or keep CSV rows of totals, which have a label such as Total or the sums of the rows above [default: such a row is an error]
     #[arg(long, value_name = "skip|keep")]
     totals: Option<Totals>,
     /// If several rows have the same key, keep the last one instead of failing
@@ -128,7 +128,7 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
         },
         None => Input::File(source::spool_stdin(&import)?),
     };
-    let (Destination::Existing(wanted) | Destination::New(wanted)) = import.options.destination.clone();
+    let table = ImportTable::new(name, &import.options.destination);
     let read_error = |problem: files::Error| failed!("{label}: {problem}\n  nothing was written");
     let types = match (&existing, &input) {
         (Some(log), Input::File(file)) => {
@@ -176,11 +176,6 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
             .unwrap_or(1),
     };
     memory::check_rows_fit(&cluster, rows.count(), partitions as usize).await?;
-    let table = ImportTable {
-        name,
-        wanted: &wanted,
-        exists: existing.is_some(),
-    };
     let rows = table
         .encode(&cluster, rows, &mut read.settings, read.has_encoded_values)
         .await?;
@@ -199,20 +194,12 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
         }
         None => {
             let mut settings = table_writer::inherited_settings(&cluster, name, &read.settings).await;
-            settings.extend(wanted);
+            settings.extend(table.wanted);
             let created = declaration::create(&cluster, name, settings, partitions, needs_columns).await;
             created.map_err(|problem| with_hint(problem, "no row was written"))?
         }
     };
-    let written = memory::write_rows(&args.cluster, cluster, &topic, &read.settings, rows).await;
-    let written = written.map_err(|problem| {
-        with_hint(
-            problem,
-            "it is safe to retry the import: it overwrites the rows that it has written",
-        )
-    })?;
-    eprintln!("imported {} into {name}", plural(written, "row"));
-    Ok(())
+    memory::import_rows(&args.cluster, cluster, &topic, &read.settings, rows).await
 }
 
 impl ImportArgs {

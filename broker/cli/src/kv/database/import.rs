@@ -6,7 +6,7 @@ use clap::Args;
 use client::Cluster;
 use client::admin::Topic;
 use databases::{Source, TableAddress};
-use files::{Destination, ImportOptions, Rows, Settings};
+use files::{ImportOptions, Rows, Settings};
 use model::columns::Columns;
 
 use super::poll::Poller;
@@ -17,7 +17,7 @@ use crate::error::ToolError;
 use crate::kv::transfer::key_matcher::KeyMatcher;
 use crate::kv::transfer::log::Log;
 use crate::kv::transfer::schema_rows::ImportTable;
-use crate::kv::transfer::{declaration, memory, plural, with_hint};
+use crate::kv::transfer::{declaration, memory, plural};
 use crate::output::print_stderr;
 use crate::time::parse_seconds;
 
@@ -97,17 +97,12 @@ impl Import<'_> {
         let (cluster, name) = (self.cluster.connect().await?, self.name);
         let existing = Log::find(&cluster, name).await?;
         let options = (self.options)(existing.as_ref())?;
-        let wanted = table_settings(&options).clone();
+        let table = ImportTable::new(name, &options.destination);
         let mut read = self.open_source().await?.read(options).await?;
         let positions = (!self.allow_duplicates).then_some(&read.positions);
         let rows = KeyMatcher::default()
             .distinct_rows(read.spool.finish()?, positions, self.cluster, existing.as_ref())
             .await??;
-        let table = ImportTable {
-            name,
-            wanted: &wanted,
-            exists: existing.is_some(),
-        };
         let rows = table
             .encode(&cluster, rows, &mut read.settings, read.has_encoded_values)
             .await?;
@@ -117,11 +112,7 @@ impl Import<'_> {
             return Ok(());
         }
         let topic = self.ensure_topic(&cluster, existing.as_ref(), &read.settings).await?;
-        let written = memory::write_rows(self.cluster, cluster, &topic, &read.settings, rows).await;
-        let hint = "it is safe to retry the import: it overwrites the rows that it has written";
-        let written = written.map_err(|problem| with_hint(problem, hint))?;
-        print_stderr(format_args!("imported {} into {name}", plural(written, "row")));
-        Ok(())
+        Ok(memory::import_rows(self.cluster, cluster, &topic, &read.settings, rows).await?)
     }
 
     pub(super) async fn open_source(&self) -> databases::Result<Source> {
@@ -162,12 +153,6 @@ impl Import<'_> {
             ));
         }
     }
-}
-
-/// Returns the existing table's settings, or those given for a new table.
-pub(super) fn table_settings(options: &ImportOptions) -> &Settings {
-    let (Destination::Existing(settings) | Destination::New(settings)) = &options.destination;
-    settings
 }
 
 fn parse_period(text: &str) -> Result<Duration, String> {

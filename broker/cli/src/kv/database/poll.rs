@@ -13,7 +13,7 @@ use files::{Rows, Spool, has_schemas};
 use tokio::time::{Instant, sleep};
 
 use super::export::read_rows;
-use super::import::{Import, table_settings};
+use super::import::Import;
 use super::retry::{AttemptError, Retryable};
 use crate::kv::transfer::key_matcher::KeyMatcher;
 use crate::kv::transfer::log::Log;
@@ -85,8 +85,8 @@ impl<'p> Poller<'p> {
         }
         let started = self.started.elapsed();
         let (range, options) = (self.watermarks.reach(started), (import.options)(existing.as_ref())?);
-        let wanted = table_settings(&options).clone();
-        if has_schemas(&wanted) {
+        let table = ImportTable::new(import.name, &options.destination);
+        if has_schemas(&table.wanted) {
             return Err(AttemptError::fatal(format!(
                 "{} has kv.value=schema, which --follow does not support: omit --follow and --changed to import once",
                 import.name
@@ -94,11 +94,6 @@ impl<'p> Poller<'p> {
         }
         let (mark, read) = source.poll(self.column, &range, options).await?;
         let (seen, rows) = (self.started.elapsed(), read.spool.finish()?);
-        let table = ImportTable {
-            name: import.name,
-            wanted: &wanted,
-            exists: existing.is_some(),
-        };
         if !matches!(table.needs_encoding(read.has_encoded_values), Ok(false)) {
             return Err(AttemptError::fatal(
                 "the rows come from a table with kv.value=schema, which --follow does not support: import once, or convert them \

@@ -16,6 +16,7 @@ use super::{plural, table_writer, with_hint};
 use crate::cluster_args::{ClusterArgs, setting_in};
 use crate::error::{ToolError, failed};
 use crate::http_client::{HttpClient, table_query};
+use crate::output::print_stderr;
 
 const LIMIT_SETTING: &str = "weir.tables.memory.bytes";
 /// A lower bound for the memory that a broker charges per row.
@@ -48,6 +49,21 @@ pub(in crate::kv) async fn check_rows_fit(
         )),
         limit => Ok(limit),
     }
+}
+
+/// Writes the rows of a one-time import, and reports their number.
+pub(in crate::kv) async fn import_rows(
+    args: &ClusterArgs,
+    cluster: Arc<Cluster>,
+    topic: &Topic,
+    settings: &Settings,
+    rows: Rows,
+) -> Result<(), ToolError> {
+    let written = write_rows(args, cluster, topic, settings, rows).await;
+    let hint = "it is safe to retry the import: it overwrites the rows that it has written";
+    let written = written.map_err(|problem| with_hint(problem, hint))?;
+    print_stderr(format_args!("imported {} into {}", plural(written, "row"), topic.name));
+    Ok(())
 }
 
 /// Writes rows with [`table_writer::write_rows`], and fails if the table does not fit in memory.

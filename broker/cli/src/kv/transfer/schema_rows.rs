@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use client::Cluster;
-use files::{Base64, Details, Origin, Row, Rows, Settings, Spool, has_schemas, quoted};
+use files::{Base64, Destination, Details, Origin, Row, Rows, Settings, Spool, has_schemas, quoted};
 use model::columns::parse_decimal;
 use model::json::{Text, elements, members};
 use schemas::registry::{SchemaCache, State, ValueError, Values};
@@ -23,10 +23,10 @@ const MAX_NAMED_ROWS: u64 = 10;
 
 /// The table that an import writes to.
 pub(in crate::kv) struct ImportTable<'t> {
-    pub(in crate::kv) name: &'t str,
+    name: &'t str,
     /// The settings that it has, or that the user has given for a new one.
-    pub(in crate::kv) wanted: &'t Settings,
-    pub(in crate::kv) exists: bool,
+    pub(in crate::kv) wanted: Settings,
+    exists: bool,
 }
 
 /// Decodes each row. A row that its schema does not decode is an error, unless `allow_skipped`.
@@ -74,7 +74,13 @@ pub(in crate::kv) async fn decode(
     Ok(decoded)
 }
 
-impl ImportTable<'_> {
+impl<'t> ImportTable<'t> {
+    pub(in crate::kv) fn new(name: &'t str, destination: &Destination) -> Self {
+        let (Destination::Existing(wanted) | Destination::New(wanted)) = destination.clone();
+        let exists = matches!(destination, Destination::Existing(_));
+        ImportTable { name, wanted, exists }
+    }
+
     /// Whether the rows must be encoded. Fails if rows with schemas would become JSON although nobody has asked for that.
     pub(in crate::kv) fn needs_encoding(&self, has_encoded_values: bool) -> Result<bool, ToolError> {
         match self.wanted.contains_key(VALUE_SETTING) {
@@ -84,7 +90,7 @@ impl ImportTable<'_> {
                 self.name
             ),
             false => Ok(has_encoded_values),
-            true => Ok(has_schemas(self.wanted)),
+            true => Ok(has_schemas(&self.wanted)),
         }
     }
 
