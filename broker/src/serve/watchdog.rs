@@ -94,7 +94,7 @@ fn clock_report(node: &Node) -> Option<StallReport> {
         kind: "clock_skew".to_owned(),
         topic: None,
         partitions: Vec::new(),
-        advice: "see docs/operating/clocks.md".to_owned(),
+        advice: "see Clocks in docs/operating/running.md".to_owned(),
     })
 }
 

@@ -90,7 +90,7 @@ fn fault_finding(faults: &[&RemoteFault]) -> Finding {
         FaultKind::RecoveryUnconfirmed => problem(
             "remote_recovery_unconfirmed",
             detail,
-            "see docs/operating/tiered-recovery.md",
+            "see docs/operating/cluster-failures.md",
         ),
         FaultKind::NotConfigured => {
             let (count, plural) = (partitions.len(), plural_suffix(partitions.len()));
@@ -103,7 +103,7 @@ fn fault_finding(faults: &[&RemoteFault]) -> Finding {
             "remote_diverged",
             format!(
                 "stop any other copy of this cluster that uses the store, then run `weir remote repair {topic}`; see \
-                 docs/operating/tiered-recovery.md"
+                 docs/operating/tiered-storage.md"
             ),
         ),
         FaultKind::Damaged => of_topic(
