@@ -35,7 +35,7 @@ class History:
         for broker in self.brokers.values():
             broker.stop()
         [manifests] = store.glob("*/0/manifest")
-        subprocess.run(["cargo", "run", "--quiet", "--locked", "-p", "weir-remote", "--example", "split_segments", store, manifests.parts[-3]],
+        subprocess.run(["cargo", "run", "--quiet", "--locked", "-p", "weir-tiered-storage", "--example", "split_segments", store, manifests.parts[-3]],
                        cwd=paths.PROJECT, check=True)
         subprocess.run(["sync"], check=True)
         for broker in self.brokers.values():

@@ -7,11 +7,11 @@ use arc_swap::ArcSwap;
 use client::{ClientError, Cluster};
 use futures_util::future::LocalBoxFuture;
 use link::{Home, Links};
-use node::config::Settings;
 use weir_config::BrokerConfig;
 use weir_kafka::api::Context;
 use weir_metrics::{Collector, Kind, Metrics, TextWriter};
 use weir_network::internal_client::InternalClient;
+use weir_settings::Settings;
 
 use crate::task::BackgroundTask;
 

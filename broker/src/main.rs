@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use allocator::Allocator;
-use broker::cli::{Cli, Command, ToolError};
 use rustix::fs::Mode;
+use weir_cli::{Cli, Command, ToolError};
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator {
@@ -23,7 +23,7 @@ fn main() -> ExitCode {
     }
     let result = match command {
         Command::Serve(args) => broker::serve::run(&args).map_err(|error| ToolError::Failed(error.to_string())),
-        tool => broker::cli::run(&tool),
+        tool => weir_cli::run(&tool),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

@@ -44,7 +44,7 @@ part_quick() { cargo_with_clippy test --locked --no-fail-fast; }
 
 # The tests that `quick` and the other parts leave. weir-quick-tests is selected for its features.
 part_rust() {
-    local tested=(--exclude=weir-{storage,consensus,node,tables,table-structures,coordinator,bench})
+    local tested=(--exclude=weir-{storage,consensus,node,tables,coordinator,bench})
     size PROPTEST_CASES 64 256
     check cargo_test "${tested[@]}" --exclude=weir-tests --quiet --lib --test={command,embedded,memory,remote} -- \
         --include-ignored --test-threads=$(($(nproc) + 1))

@@ -20,7 +20,7 @@ BROKER_CRATES: dict[str, set[str]] = {
     "weir-wire": set(),
     "weir-metrics": {"weir-wire"},
     "weir-coordinator": {"weir-wire", "weir-metrics"},
-    "weir-config": {"weir-wire", "weir-metrics", "weir-coordinator"},
+    "weir-config": set(),
     "weir-network": BASE,
     "weir-registry": BASE | {"weir-network"},
     "weir-kafka": BASE | {"weir-network", "weir-registry"},
@@ -32,12 +32,12 @@ BROKER_CRATES: dict[str, set[str]] = {
 }
 LIBRARIES = {"weir-backup": {"weir-wire", "weir-metrics", "weir-coordinator"}}
 # Of the broker's crates, only weir-cli and weir-broker may use these.
-TOOL_CRATES = {"weir-databases", "weir-iceberg", "weir-backup", "weir-adopt", "weir-objects", "weir-bench"}
+TOOL_CRATES = {"weir-databases", "weir-iceberg", "weir-backup", "weir-adopt", "weir-object-storage", "weir-bench"}
 
 # Lowest first. A module imports only from those before it.
 LAYERS = {
     "consensus/node/src": "base data_dir transport store maintenance reconciler node lifecycle".split(),
-    "kv-layer/src": "planted runtime store table rpc write transaction catalog topic query".split(),
+    "kv-layer/tables/src": "planted runtime store table rpc write transaction catalog topic query".split(),
 }
 
 
@@ -108,11 +108,17 @@ class StructureTest(unittest.TestCase):
     def test_views_decide_without_io(self) -> None:
         self.assertEqual(set(dependency_chains("weir-view")), {"weir-model"})
 
-    def test_table_structures_need_no_node_and_serve_only_tables(self) -> None:
-        crate = "weir-table-structures"
-        self.assertEqual(set(dependency_chains(crate)), {"weir-model", "weir-storage"})
-        users = {name for name, package in packages().items() if any(it["name"] == crate for it in package["dependencies"])}
-        self.assertEqual(users, {"weir-tables"})
+    def test_the_client_needs_no_node(self) -> None:
+        self.assertNotIn("weir-node", dependency_chains("weir-client"))
+
+    def test_folder_package_and_import_have_one_name(self) -> None:
+        violations = []
+        for name, directory in product_crates().items():
+            (library,) = (it["name"] for it in packages()[name]["targets"] if it["kind"] in (["lib"], ["proc-macro"]))
+            in_package = name in (directory.name, f"weir-{directory.name}", f"weir-{directory.parent.name}-{directory.name}")
+            if not in_package or library.removeprefix("weir_") != directory.name.replace("-", "_"):
+                violations.append(f"{directory.relative_to(PROJECT)} is the package {name}, imported as {library}")
+        self.assert_none(violations)
 
     def test_every_top_level_module_is_a_layer(self) -> None:
         for source_dir, layers in LAYERS.items():

@@ -13,7 +13,7 @@ pub enum Error {
     #[error(transparent)]
     Cluster(#[from] ClientError),
     /// Access to the backup directory or object store failed.
-    #[error("cannot access {place}: {}", objects::describe(source))]
+    #[error("cannot access {place}: {}", object_storage::describe(source))]
     Store {
         /// The backup location.
         place: String,

@@ -11,8 +11,8 @@ use std::fmt;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
+use object_storage::Location;
 use object_store::{ObjectMeta, ObjectStoreExt, PutPayload};
-use objects::Location;
 
 use crate::batches::{Batch, split};
 use crate::manifest::{SegmentFile, is_backup_id};

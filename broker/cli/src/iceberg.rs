@@ -9,7 +9,7 @@ use clap::builder::RangedU64ValueParser;
 use clap::{Args, Subcommand, ValueEnum, ValueHint};
 use clap_complete::ArgValueCompleter;
 use iceberg::{Appended, Appender, Catalog, Declared, Error, Event, Options, Values};
-use objects::Location;
+use object_storage::Location;
 use tokio::time::MissedTickBehavior;
 
 use super::cluster_args::{ClusterArgs, block_on, existing_topic};

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
-
-use node::config::HostPort;
+use weir_settings::HostPort;
 
 /// Why a connection attempt failed.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -17,13 +17,13 @@ use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
 use security::client::{Settings, Stream};
 use tokio::time::{Instant, sleep, timeout};
+use weir_settings::HostPort;
 
 use super::address::{Unreachable, dial, in_words};
 use super::connection::Connection;
 use super::error::{ClientError, ErrorCode, check_error_code, missing_entry};
 use super::{str_bytes, topic_name};
 use crate::millis;
-use node::config::HostPort;
 
 /// Applies to each address separately.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

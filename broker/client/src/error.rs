@@ -5,8 +5,7 @@ use std::ops::Deref;
 
 use kafka_protocol::ResponseError;
 use thiserror::Error;
-
-use node::fault::{FaultKind, PartitionFault};
+use weir_metadata::fault::{FaultKind, PartitionFault};
 
 /// One of Kafka's error codes; never 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

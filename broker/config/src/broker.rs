@@ -21,8 +21,10 @@ use super::{
 };
 use node::metadata::image::Overrides;
 use storage::memory::Budget;
-use weir_coordinator::group::{ConsumerConfig, ShareGroupConfig, StreamsConfig};
-use weir_coordinator::transaction::TransactionConfig;
+use weir_settings::coordinators::{
+    ConsumerConfig, ShareConfig, ShareGroupConfig, StreamsConfig, TransactionConfig, consumer_groups, share_delivery,
+    share_members, streams_groups,
+};
 
 /// The only `replica.selector.class` that enables fetching from followers.
 const RACK_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
@@ -65,7 +67,7 @@ pub struct BrokerConfig {
     pub offsets: OffsetsConfig,
     pub transactions: TransactionsConfig,
     /// Record delivery settings of share groups.
-    pub shares: weir_coordinator::share::ShareConfig,
+    pub shares: ShareConfig,
     host_name: String,
     /// See [`BrokerConfig::as_standalone`].
     is_standalone: bool,
@@ -301,9 +303,9 @@ impl BrokerConfig {
                 max_session_timeout_ms: settings.int("group.max.session.timeout.ms"),
                 initial_rebalance_delay_ms: settings.int("group.initial.rebalance.delay.ms"),
                 max_size: settings.count("group.max.size"),
-                share: super::share_members::read(&settings, node_id)?,
-                consumer: super::consumer_groups::read(&settings, node_id)?,
-                streams: super::streams_groups::read(&settings, node_id)?,
+                share: share_members::read(&settings, node_id)?,
+                consumer: consumer_groups::read(&settings, node_id)?,
+                streams: streams_groups::read(&settings, node_id)?,
                 max_groups: settings.scaled_count("weir.max.groups"),
                 max_member_metadata_bytes: settings.count("weir.max.member.metadata.bytes"),
                 max_offsets_bytes: settings.memory(Budget::Offsets),
@@ -321,7 +323,7 @@ impl BrokerConfig {
                 commit_timeout_ms: unsigned_setting(&settings, "offsets.commit.timeout.ms"),
             },
             transactions: TransactionsConfig::new(&settings),
-            shares: super::share_delivery::read(&settings)?,
+            shares: share_delivery::read(&settings)?,
             host_name: host_name.to_owned(),
             is_standalone,
             reloadable: Reloadable::default(),

@@ -137,7 +137,7 @@ impl ConfigRules for BrokerSchema<'_> {
         }
         self.check_ignoring_legacy(kind, resource, overrides, current)?;
         match kind {
-            ResourceType::Topic => node::config::check_tiering(self.config.settings(), resource, overrides, current),
+            ResourceType::Topic => weir_settings::check_tiering(self.config.settings(), resource, overrides, current),
             _ => Ok(()),
         }
     }

@@ -1,19 +1,10 @@
 //! Shared constructors for validation errors.
 
+pub(super) use weir_settings::{conflict, conflict_at};
+
 use super::properties::{self, Property};
 use super::settings::{Origin, Settings};
 use super::{ConfigError, InvalidValue};
-
-/// A problem with the setting `name`, reported where it was set.
-pub(super) fn conflict(settings: &Settings, name: &str, problem: impl Into<String>) -> ConfigError {
-    conflict_at(&settings.origin(name), problem)
-}
-
-/// Like [`conflict`], for a value that comes from `origin`.
-pub(super) fn conflict_at(origin: &Origin, problem: impl Into<String>) -> ConfigError {
-    let (origin, problem) = (origin.clone(), problem.into());
-    ConfigError::Conflict { origin, problem }
-}
 
 /// The value of the setting `name` is invalid.
 pub(super) fn invalid(settings: &Settings, name: &str, problem: InvalidValue) -> ConfigError {

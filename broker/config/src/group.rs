@@ -8,6 +8,7 @@ use super::properties::{self, Property};
 use super::settings::{Origin, Settings, checked_property};
 use super::{ConfigError, Value};
 use node::metadata::image::Overrides;
+use weir_settings::coordinators::{share_delivery, streams_groups};
 
 /// The group types, which are also the prefixes of their properties.
 const GROUP_TYPES: [&str; 3] = ["consumer", "share", "streams"];
@@ -19,8 +20,8 @@ pub fn validate(broker: &Settings, overrides: &Overrides) -> Result<(), ConfigEr
         let property = properties::group_property(name);
         let property = property.ok_or_else(|| unknown(&origin, name, properties::group_properties()))?;
         let value = checked_property(property, name, text, &origin)?;
-        super::share_delivery::validate_string_property(name, text, &origin)?;
-        super::streams_groups::check_tags(name, text, &origin)?;
+        share_delivery::validate_string_property(name, text, &origin)?;
+        streams_groups::check_tags(name, text, &origin)?;
         if let Value::Int(value) = value {
             check_bounds(broker, name, value, &origin)?;
         }

@@ -3,8 +3,8 @@
 //! This crate does no I/O, except that [`encryption`] and [`password`] read secrets. `weir-cli` passes in the files,
 //! host name and command line. A value flows from [`java_properties`] or the command line → [`Assignment`]s →
 //! [`Settings`] (validated, resolved by precedence, with its source) → [`BrokerConfig`] → with a topic's overrides,
-//! [`TopicConfig`]. [`describe`] reports effective values and their sources to clients. The property table is in the
-//! node crate ([`properties`]).
+//! [`TopicConfig`]. [`describe`] reports effective values and their sources to clients. The property table is in
+//! `weir-settings` ([`properties`]).
 
 #![forbid(unsafe_code)]
 
@@ -15,9 +15,7 @@ mod broker_schema;
 pub mod client_metrics;
 mod cluster;
 mod config_schema;
-mod consumer_groups;
 mod controller_listener;
-mod coordinator;
 pub mod describe;
 mod dynamic_change;
 pub mod effective;
@@ -42,11 +40,8 @@ mod remote;
 mod roles;
 mod secret;
 pub mod secured;
-mod share_delivery;
-mod share_members;
 mod stale_advertised;
 mod standalone;
-mod streams_groups;
 pub mod users;
 pub mod vendor;
 #[doc(hidden)]
@@ -64,13 +59,13 @@ pub use config_schema::ConfigSchema;
 pub use describe::ConfigEntry;
 pub use key_source::KeySource;
 pub use listeners::Listener;
-pub use node::config::{
-    Assignment, CleanerConfig, ConfigError, ConfigSource, HostPort, InvalidValue, NodeConfig, Origin, Settings,
-    TopicConfig, Value, properties, topic,
-};
 pub use problems::Problems;
 pub use remote::RemoteConfig;
 pub use secret::is_secret;
 pub use secured::HandshakeConfig;
+pub use weir_settings::{
+    Assignment, CleanerConfig, ConfigError, ConfigSource, HostPort, InvalidValue, NodeConfig, Origin, Settings,
+    TopicConfig, Value, properties, topic,
+};
 
-use node::config::{hint, settings, source, typing_error};
+use weir_settings::{hint, settings, source, typing_error};

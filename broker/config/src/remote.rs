@@ -1,9 +1,9 @@
 //! The settings of tiered storage.
 
-use node::config::check_local_retention;
 use node::metadata::image::Overrides;
 use node::tiering::RemoteSettings;
 use storage::memory::Budget;
+use weir_settings::check_local_retention;
 
 use super::error::conflict;
 use super::settings::Settings;
@@ -99,7 +99,7 @@ fn node_settings(settings: &Settings) -> RemoteSettings {
     remote.interval_ms = unsigned("remote.log.manager.task.interval.ms");
     remote.max_uploads = settings.count("remote.log.manager.copier.thread.pool.size");
     remote.max_rounds = remote.max_uploads + settings.count("remote.log.manager.expiration.thread.pool.size");
-    if settings.origin("remote.log.manager.copier.thread.pool.size") == node::config::Origin::Default {
+    if settings.origin("remote.log.manager.copier.thread.pool.size") == weir_settings::Origin::Default {
         remote.max_uploads = default_max_uploads(settings);
     }
     remote.copy_bytes_per_second = unsigned("remote.log.manager.copy.max.bytes.per.second");

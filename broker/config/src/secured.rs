@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use node::config::hint;
 use security::{Properties, Protocol};
+use weir_settings::hint;
 
 use super::error::conflict;
 use super::listeners::{Listener, protocol_map};

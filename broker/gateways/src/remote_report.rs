@@ -9,13 +9,13 @@ use client::Way;
 use futures_util::future::join_all;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use node::config::says_tiered;
 use node::metadata::image::{Image, ResourceType};
-use node::tiering::remote::topic_prefix;
 use node::tiering::{RemoteStatus, owner_of};
 use node::{Node, Partition};
+use tiered_storage::topic_prefix;
 use weir_health::remote::{FaultKind, RemoteFault, RemoteReport, TieredTopic, Tiers};
 use weir_network::internal_client::InternalClient;
+use weir_settings::says_tiered;
 
 /// The route of one node's own report.
 pub(crate) const NODE_PATH: &str = "/cluster/remote/node";

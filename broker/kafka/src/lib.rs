@@ -8,7 +8,7 @@ pub mod api;
 pub mod controller;
 mod error_fields;
 pub mod fetch_session;
+pub mod live_config;
 pub mod loggers;
-pub mod settings;
 pub mod telemetry;
 pub mod users;

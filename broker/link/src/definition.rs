@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use client::Options;
-use node::config::HostPort;
 use node::metadata::image::{Image, Overrides, ResourceType};
 use node::metadata::topic_name::{is_internal_topic, validate_topic_name};
 use security::Properties;
 use security::client::Settings;
+use weir_settings::HostPort;
 
 use crate::patterns::Patterns;
 use crate::topic_settings;
@@ -113,7 +113,7 @@ impl Definition {
     }
 
     /// Client options for the source. Rereads key and certificate files on each call.
-    pub(crate) fn source_client_options(&self, broker: &node::config::Settings) -> Result<Options, String> {
+    pub(crate) fn source_client_options(&self, broker: &weir_settings::Settings) -> Result<Options, String> {
         let security = Settings::new(&self.security).map_err(|problem| problem.to_string())?;
         if let Some(file) = security.sasl().and_then(|sasl| sasl.kerberos_file())
             && !broker.list(KERBEROS_FILES).iter().any(|allowed| allowed == file)

@@ -11,11 +11,11 @@ use client::{ClientError, Cluster};
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use node::Node;
-use node::config::Settings;
 use node::metadata::image::ResourceType;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::task::{JoinSet, LocalSet};
+use weir_settings::Settings;
 
 use crate::report::{Comparison, Report};
 use crate::{Definition, copy, reconciler};

@@ -12,10 +12,10 @@ pub mod broker_context;
 pub mod connection;
 pub mod host_check;
 pub mod internal_client;
+#[doc(hidden)]
+pub mod loss_check;
 pub mod peers;
 pub mod quotas;
 pub mod rate_limit;
 pub mod server;
-#[doc(hidden)]
-pub mod table_conversion;
 pub mod traces;

@@ -57,7 +57,7 @@ async fn add_override(quotas: &mut ConnectionQuotas, host: &str, limit: usize) -
     Ok(())
 }
 
-/// Signals config changes. It must come after [`weir_kafka::settings::LiveConfig`] in the list of observers.
+/// Signals config changes. It must come after [`weir_kafka::live_config::LiveConfig`] in the list of observers.
 #[derive(Debug, Default)]
 pub(super) struct ConfigWatch(Notify);
 

@@ -5,7 +5,6 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use node::config::{ConfiguredTopics, SnapshotSettings, configured_metadata_partition};
 use node::dirs::{FurtherDirs, whole};
 use node::{Clock, META, Node, OpenNode, StartError, SystemClock, check_first, host_limits, topic_id};
 use storage::disk::{DirLock, Disk, LockError, RealDisk};
@@ -13,6 +12,7 @@ use uuid::Uuid;
 use weir_config::encryption::{self, KeyError};
 use weir_config::{BrokerConfig, KeySource};
 use weir_network::peers::Cluster;
+use weir_settings::{ConfiguredTopics, SnapshotSettings, configured_metadata_partition};
 
 use super::ServeError;
 use super::process::descriptor_limit;

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use weir_config::BrokerConfig;
 use weir_coordinator::coordinator::Coordinators;
 use weir_kafka::api::Context;
-use weir_kafka::settings::controller_settings;
+use weir_kafka::live_config::controller_settings;
 use weir_kafka::users;
 
 const LOG_TARGET: &str = "broker::serve::chores";
@@ -58,7 +58,13 @@ impl Maintenance {
             spawn_periodic(&node, period, &shutdown, TASK_FAILED, users::remove_expired_tokens);
         }
         let tables = Arc::new(tables.clone());
-        let table_task = spawn_periodic(&tables, EXPIRY_INTERVAL, &shutdown, TABLE_TASK_FAILED, Tables::housekeep);
+        let table_task = spawn_periodic(
+            &tables,
+            EXPIRY_INTERVAL,
+            &shutdown,
+            TABLE_TASK_FAILED,
+            Tables::housekeep,
+        );
         if let Some(period) = config.cluster.as_ref().and_then(|cluster| cluster.leads_return_each) {
             spawn_periodic(&node, period, &shutdown, TASK_FAILED, Node::return_leads);
         }

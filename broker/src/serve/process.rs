@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use node::config::Settings;
 use storage::host::usable_descriptors;
 use storage::memory::{self, Budget};
 use weir_network::server::Workers;
+use weir_settings::Settings;
 
 use super::ServeError;
 

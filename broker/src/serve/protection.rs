@@ -3,7 +3,7 @@
 use node::{Node, StartError, StoredSettings};
 use storage::disk::RealDisk;
 use weir_config::{BrokerConfig, protection};
-use weir_kafka::settings::LiveConfig;
+use weir_kafka::live_config::LiveConfig;
 
 use super::ServeError;
 

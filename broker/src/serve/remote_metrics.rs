@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use node::Node;
-use node::tiering::remote::{Operation, Traffic};
 use node::tiering::{StoreStatus, owner_of};
+use tiered_storage::{Operation, Traffic};
 use weir_metrics::{Kind, TextWriter};
 
 use super::node_metrics::MAX_SERIES;

@@ -8,14 +8,14 @@ use std::time::{Duration, Instant};
 use node::metadata::image::Image;
 use node::tiering::{RemoteStorage, owner_of};
 use node::{Node, Partition, TopicObserver};
-use objects::{Location, Options, RemoteStore};
-use remote::encryption::MasterKeys;
-use remote::{BoxFuture, Keys, Lane, Runtime, Store};
+use object_storage::{Location, Options, RemoteStore};
 use storage::disk::encrypted::Entropy;
+use tiered_storage::encryption::MasterKeys;
+use tiered_storage::{BoxFuture, Keys, Lane, Runtime, Store};
 use tokio::runtime::{Builder, Handle};
 use uuid::Uuid;
 use weir_config::{BrokerConfig, RemoteConfig};
-use weir_kafka::settings::LiveConfig;
+use weir_kafka::live_config::LiveConfig;
 
 use super::ServeError;
 

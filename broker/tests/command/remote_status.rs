@@ -239,7 +239,7 @@ fn health_reports_misconfigured_store_and_lost_objects() {
         metric(&weir, "weir_remote_store_failing") == 1.0
     });
 
-    let stranger = store.join(node::tiering::remote::topic_prefix(uuid::Uuid::from_u128(7)));
+    let stranger = store.join(tiered_storage::topic_prefix(uuid::Uuid::from_u128(7)));
     std::fs::create_dir(&stranger).unwrap();
     std::fs::write(stranger.join("object"), "").unwrap();
     let weir = open_tiered(stop_cleanly(weir), &store, &[]);

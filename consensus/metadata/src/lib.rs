@@ -1,12 +1,11 @@
-//! The cluster metadata as plain data: its records, the image that they produce, the decisions that create them, and
-//! the table of settings ([`config`]).
+//! The cluster metadata as plain data: its records, the image that they produce, and the decisions that create them.
 //!
 //! Invariant: an [`image::Image`] is a function of the records applied to it, in order, and of nothing else.
 
 #![forbid(unsafe_code)]
 
-pub mod config;
 pub mod decide;
+pub mod fault;
 pub mod features;
 pub mod image;
 pub mod quorum;

@@ -37,10 +37,8 @@ pub use base::clock::{Clock, SystemClock};
 pub use base::log_limiter::LogLimiter;
 pub use base::metadata_lease::METADATA_LEASE_MS;
 pub use base::{METADATA_TOPIC, METADATA_TOPIC_ID, topic_id};
-pub use config::host_limits;
-pub use config::{CatchUpRules, InSyncRules, PartitionSettings, RowCheck, TopicSettings};
 pub use data_dir::new_dir::{NewDir, NewDirError};
-pub use data_dir::partition_dir::{count_strays, is_partition_name, strays_of, tagged_strays, topic_id_of};
+pub use data_dir::partition_dir::{count_strays, is_partition_name, topic_id_of};
 pub use data_dir::permissions::restrict_permissions;
 pub use data_dir::stored_settings::StoredSettings;
 pub use data_dir::{
@@ -58,18 +56,19 @@ pub use reconciler::locator::{Leader, Located, Locator, TopicKey};
 pub use reconciler::metadata_log::{MetadataError, Proposal, replay_files};
 pub use reconciler::metadata_repair::drop_corrupt_metadata;
 pub use store::dirs::discovery::check_first;
-pub use store::fault;
-pub use store::fault::{FaultKind, PartitionFault};
 pub use store::flush::{FlushCounters, FlushPass, Flusher, WakeRelay};
 pub use store::partition::finish_move::future_of;
-pub use store::partition::{
-    Commit, Committed, Gate, Isolation, LocalTopic, Partition, SeenFollower, TopicMap, Topics, Visible,
-};
+pub use store::partition::{Commit, Committed, Gate, LocalTopic, Partition, SeenFollower, TopicMap, Topics, Visible};
 pub use store::ring::offline::{StoppedRing, read_rings};
 pub use store::ring::{RingCounters, RingSettings};
 pub use store::subscribers::Follower;
 pub use store::tasks::{Errand, Errands};
-pub use weir_metadata::{self as metadata, config};
+pub use weir_metadata as metadata;
+pub use weir_metadata::fault;
+pub use weir_metadata::fault::{FaultKind, PartitionFault};
+pub use weir_settings::{
+    CatchUpRules, InSyncRules, Isolation, PartitionSettings, RowCheck, TopicSettings, host_limits,
+};
 
 // Released names.
 pub use fault as trouble;
@@ -88,7 +87,6 @@ pub mod tiering {
     pub use crate::node::tiering::{
         ReadError, RemoteSettings, RemoteStatus, RemoteStorage, StoreStatus, TieredRead, owner_of, owner_records,
     };
-    pub use remote;
 }
 
 /// Bytes, records and requests per topic.

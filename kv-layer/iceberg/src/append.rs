@@ -10,7 +10,7 @@ use client::admin::{OffsetSpec, Resource, Topic};
 use client::consume::{Consumer, FetchOptions, Position};
 use client::{ClientError, Cluster, ErrorCode};
 use model::columns::{self, Columns};
-use objects::Location;
+use object_storage::Location;
 
 use crate::checkpoint::Checkpoint;
 use crate::rows::{self, Declared, Misfit, Row};

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 
 use futures_util::TryStreamExt;
 use hyper::{Method, Request, StatusCode, header};
-use objects::object_store::ClientOptions;
-use objects::object_store::client::{HttpClient, HttpConnector, ReqwestConnector};
+use object_storage::object_store::ClientOptions;
+use object_storage::object_store::client::{HttpClient, HttpConnector, ReqwestConnector};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use client::ClientError;
-use objects::object_store;
+use object_storage::object_store;
 
 pub type Result<T> = std::result::Result<T, Error>;
 
@@ -19,7 +19,7 @@ pub enum Error {
     )]
     Registry(ClientError),
     /// Accessing the directory or object store failed.
-    #[error("cannot read or write the table: {}", objects::describe(.0))]
+    #[error("cannot read or write the table: {}", object_storage::describe(.0))]
     Store(#[from] object_store::Error),
     /// A request to the catalog failed.
     #[error("cannot update the catalog: {0}")]

@@ -1,5 +1,5 @@
-//! `cargo fuzz run batches`: see `fuzz_bodies::batches`.
+//! `cargo fuzz run batches`: see `weir_fuzz::batches`.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz_bodies::batches::run(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| weir_fuzz::batches::run(input));

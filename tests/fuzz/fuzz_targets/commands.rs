@@ -1,5 +1,5 @@
-//! `cargo fuzz run commands`: see `fuzz_bodies::commands`.
+//! `cargo fuzz run commands`: see `weir_fuzz::commands`.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz_bodies::commands::run(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| weir_fuzz::commands::run(input));

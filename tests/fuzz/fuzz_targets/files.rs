@@ -1,5 +1,5 @@
-//! `cargo fuzz run files`: see `fuzz_bodies::files`.
+//! `cargo fuzz run files`: see `weir_fuzz::files`.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz_bodies::files::run(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| weir_fuzz::files::run(input));

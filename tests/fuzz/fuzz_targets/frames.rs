@@ -1,5 +1,5 @@
-//! `cargo fuzz run frames`: see `fuzz_bodies::frames`.
+//! `cargo fuzz run frames`: see `weir_fuzz::frames`.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz_bodies::frames::run(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| weir_fuzz::frames::run(input));

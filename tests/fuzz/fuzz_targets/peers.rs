@@ -1,5 +1,5 @@
-//! `cargo fuzz run peers`: see `fuzz_bodies::peers`.
+//! `cargo fuzz run peers`: see `weir_fuzz::peers`.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz_bodies::peers::run(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| weir_fuzz::peers::run(input));

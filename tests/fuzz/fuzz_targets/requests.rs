@@ -1,5 +1,5 @@
-//! `cargo fuzz run requests`: see `fuzz_bodies::requests`.
+//! `cargo fuzz run requests`: see `weir_fuzz::requests`.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz_bodies::requests::run(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| weir_fuzz::requests::run(input));

@@ -1,5 +1,5 @@
-//! `cargo fuzz run rows`: see `fuzz_bodies::rows`.
+//! `cargo fuzz run rows`: see `weir_fuzz::rows`.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz_bodies::rows::run(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| weir_fuzz::rows::run(input));

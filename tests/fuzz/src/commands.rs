@@ -3,8 +3,8 @@
 //! Checks that any fragmentation yields the same commands and the same error, and that the buffer space the parser
 //! requests is bounded.
 
-use broker::doors::redis::parse::{MAX_BYTES, MAX_WORDS, Malformed, Parser};
 use bytes::{Bytes, BytesMut};
+use weir_gateways::redis::parse::{MAX_BYTES, MAX_WORDS, Malformed, Parser};
 
 use crate::choices::Choices;
 use crate::mutate::mutate;

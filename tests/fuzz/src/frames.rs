@@ -7,12 +7,12 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
-use broker::connection::frames::FrameReader;
-use broker::wire::versions::APIS;
-use broker::wire::{RequestHeader, produce};
 use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 use tokio::io::{AsyncRead, ReadBuf};
+use weir_network::connection::frames::FrameReader;
+use weir_wire::versions::APIS;
+use weir_wire::{RequestHeader, produce};
 
 use crate::choices::Choices;
 use crate::mutate::{EDGES, mutate};

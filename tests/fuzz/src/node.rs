@@ -3,14 +3,14 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 
-use ::node::config::{ConfiguredTopics, metadata_partition};
 use ::node::metadata::decide::{Registration, register_broker};
 use ::node::metadata::image::Overrides;
 use ::node::metadata::record::BrokerEndpoint;
 use ::node::{Clock, Node, OpenNode, PartitionSettings, StartError, TopicSettings};
-use broker::config::{Assignment, BrokerConfig, Origin, Settings};
 use storage::disk::SimulatedDisk;
 use uuid::Uuid;
+use weir_config::{Assignment, BrokerConfig, Origin, Settings};
+use weir_settings::{ConfiguredTopics, metadata_partition};
 
 pub(crate) const DATA_DIR: &str = "/data";
 const START_MS: i64 = 1_700_000_000_000;

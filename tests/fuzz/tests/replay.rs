@@ -3,9 +3,9 @@
 
 use std::path::{Path, PathBuf};
 
-use broker::wire::versions::APIS;
-use fuzz_bodies::requests::counters;
-use fuzz_bodies::{batches, commands, files, frames, history, peers, requests, rows};
+use weir_fuzz::requests::counters;
+use weir_fuzz::{batches, commands, files, frames, history, peers, requests, rows};
+use weir_wire::versions::APIS;
 
 fn corpus(target: &str) -> Vec<PathBuf> {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target);

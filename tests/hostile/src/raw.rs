@@ -4,10 +4,10 @@ use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::Duration;
 
-use broker::wire::versions;
-use fuzz_bodies::schema::put_varint;
 use kafka_protocol::messages::ApiKey;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, connect, socket_with};
+use weir_fuzz::schema::put_varint;
+use weir_wire::versions;
 
 /// A short socket timeout, so that attacks stop promptly.
 const TIMEOUT: Duration = Duration::from_millis(300);

@@ -54,7 +54,7 @@ impl Rebalancing {
     /// The nodes beyond the first `initial_nodes` join later.
     pub(super) fn new(seed: u64, nodes: i32, initial_nodes: i32) -> Self {
         let mut random = Random::new(seed ^ 0xba1a_9ce5);
-        let mut settings = Settings::default();
+        let mut settings = weir_settings::rebalance_settings(&weir_settings::Settings::default());
         (settings.is_continuous, settings.interval_ms, settings.dead_broker_ms) = (true, 400, GRACE_MS);
         (settings.byte_tolerance, settings.stall_ms, settings.reserve_percent) = (3_000, 2_000, 0);
         settings.moves_per_broker = random.between(1, 4) as usize;

@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use node::config::SnapshotSettings;
 use node::metadata::features::{WEIR, has_level_2};
 use node::metadata::image::Image;
 use node::{Node, topic_id_of};
 use storage::disk::Disk;
 use uuid::Uuid;
+use weir_settings::SnapshotSettings;
 
 use super::member::{DATA, Member};
 use super::world::{Event, World};

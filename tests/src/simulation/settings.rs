@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use consensus::Durability;
 use kafka_protocol::messages::create_topics_response::CreatableTopicConfigs;
-use node::config::metadata_partition;
 use node::metadata::decide::{ConfigRules, InternalTopicSettings, Refusal, RefusalKind, Settings};
 use node::metadata::image::{Overrides, ResourceType};
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
@@ -16,6 +15,7 @@ use storage::record_batch::ProduceRules;
 use storage::ring::{BLOCK, MIN_BYTES};
 use uuid::Uuid;
 use weir_config::ConfigSchema;
+use weir_settings::metadata_partition;
 
 use super::clients::compacted::{DELETE_RETENTION_MS, is_compacted};
 

@@ -60,7 +60,7 @@ fn with_snapshots(defect: Defect, seed: u64) {
     combined(defect, seed, |it| it.has_snapshots && it.tiered.is_none());
 }
 
-/// Defects of the sweep and the reader have tests in `consensus/remote/tests/remote`.
+/// Defects of the sweep and the reader have tests in `consensus/tiered-storage/tests/remote`.
 fn with_tiering(defect: Defect, seed: u64) {
     combined(defect, seed, |it| it.tiered.is_some());
 }

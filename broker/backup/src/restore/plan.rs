@@ -7,13 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use node::config::says_tiered;
 use node::metadata::decide::says_table;
 use node::metadata::decide::seeding::SeedLayout;
 use node::metadata::record::Record;
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC, is_internal_topic};
 use storage::journal::GroupId;
 use uuid::Uuid;
+use weir_settings::says_tiered;
 
 use super::range::RestoreRange;
 use super::{Restored, Wanted, retention, table_transactions, unique};

@@ -10,8 +10,8 @@ use client::{ClientError, Cluster, Effect, ErrorCode};
 use jiff::Timestamp;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{BrokerId, FetchRequest, TopicName};
-use node::config::says_tiered;
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC, TRANSACTION_STATE_TOPIC};
+use weir_settings::says_tiered;
 
 use super::{Fetched, ListedTopic, Offsets, Source, TopicSettings, cluster_state, hidden, transactions};
 use crate::manifest::ClusterState;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use object_storage::Location;
 use object_store::ObjectStoreExt;
 use object_store::throttle::{ThrottleConfig, ThrottledStore};
-use objects::Location;
 
 use super::fixture::{Fixture, committed, record, rows};
 use super::sim_cluster::{Step, TOMBSTONE_MS};

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use object_storage::Location;
 use object_store::memory::InMemory;
-use objects::Location;
 use storage::disk::{Disk, RealDisk};
 use storage::record_batch::{Marker, Record, Records};
 

@@ -79,7 +79,7 @@ pub(super) async fn collect_state(
 /// Returns the end offsets of the tiered topics. They are only informational, so a partition without a leader gets 0
 /// instead of causing a failure.
 async fn log_ends(cluster: &Cluster, topics: &[Topic]) -> BTreeMap<Uuid, Vec<i64>> {
-    let tiered = || topics.iter().filter(|it| node::config::says_tiered(&it.settings));
+    let tiered = || topics.iter().filter(|it| weir_settings::says_tiered(&it.settings));
     let partitions =
         |topic: &Topic| Vec::from_iter((0..topic.partitions.len() as i32).map(|it| (topic.name.clone(), it)));
     let queries: Vec<_> = tiered()

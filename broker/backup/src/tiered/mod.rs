@@ -9,8 +9,8 @@ mod save;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use node::tiering::remote::{Bucket, RemoteError, StateId};
 use serde::{Deserialize, Serialize};
+use tiered_storage::{Bucket, RemoteError, StateId};
 use uuid::Uuid;
 
 use crate::Manifest;

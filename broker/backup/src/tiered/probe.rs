@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use node::Node;
-use node::tiering::remote::{Bucket, RemoteError};
+use tiered_storage::{Bucket, RemoteError};
 use tokio::time::sleep;
 use uuid::Uuid;
 

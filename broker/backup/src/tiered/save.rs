@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use node::Node;
 use node::metadata::image::Image;
 use node::metadata::record::Record;
-use node::tiering::remote::{RemoteError, Round, StateId};
+use tiered_storage::{RemoteError, Round, StateId};
 use uuid::Uuid;
 
 use super::SavedState;

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use backup::{RemoteOptions, RemoteRestoreError, Restore, RestoredFromRemote};
 use clap::Args;
-use objects::{Location, Options, RemoteStore};
-use remote::{Bucket, Keys, OWNER};
+use object_storage::{Location, Options, RemoteStore};
+use tiered_storage::{Bucket, Keys, OWNER};
 use tokio::runtime::Handle;
 
 use crate::confirm::confirm_on_terminal;

@@ -9,7 +9,7 @@ use std::num::NonZeroUsize;
 
 use backup::{ClusterSource, Error, Store};
 use clap::{Args, Subcommand};
-use objects::Location;
+use object_storage::Location;
 
 use super::cluster_args::{ClientArgs, block_on};
 use super::error::{ToolError, failed};

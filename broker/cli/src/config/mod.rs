@@ -7,14 +7,14 @@ mod set;
 
 use clap::{ArgGroup, Args, Subcommand};
 use clap_complete::ArgValueCompleter;
+use weir_settings::hint::of_value;
+use weir_settings::keeps_unit;
 
 use super::cluster_args::existing_topic;
 use super::dynamic_completion;
 use super::error::{ToolError, did_you_mean, failed};
 use client::admin::{ConfigEntry, Resource, ResourceKind};
 use client::{ClientError, Cluster, ErrorCode};
-use node::config::hint::of_value;
-use node::config::keeps_unit;
 pub(super) use set::{ACCEPT_LOSS, ChangeArgs, alter_after_confirmation, apply_changes, confirm_loss, send_changes};
 use weir_config::properties::{broker_properties, find_broker_name, topic_properties};
 

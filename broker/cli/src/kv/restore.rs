@@ -10,7 +10,7 @@ use client::Cluster;
 use client::admin::{ConfigChange, OffsetSpec, Resource};
 use files::{Destination, FileImport, Format, ImportOptions, Layout, Origin, Settings, Spool, has_schemas, snapshots};
 use model::columns::{Columns, SETTING};
-use objects::Location;
+use object_storage::Location;
 use storage::record_batch::Record;
 
 use super::snapshot;

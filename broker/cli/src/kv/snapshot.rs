@@ -9,8 +9,8 @@ use std::time::Duration;
 use clap::{Args, ValueHint};
 use files::Format;
 use files::snapshots::Snapshot;
-use objects::Location;
-use objects::object_store::ObjectStoreExt;
+use object_storage::Location;
+use object_storage::object_store::ObjectStoreExt;
 use tokio::time::MissedTickBehavior;
 
 use super::TableArgs;
@@ -126,8 +126,13 @@ async fn write(
         }
         for old in snapshot.replaces(list(&location).await?, keep.get()) {
             let deleted = location.store.delete(&location.below(&old.name())).await;
-            deleted
-                .map_err(|problem| file_error("delete the old snapshot", old.name(), objects::describe(&problem)))?;
+            deleted.map_err(|problem| {
+                file_error(
+                    "delete the old snapshot",
+                    old.name(),
+                    object_storage::describe(&problem),
+                )
+            })?;
         }
     }
     Ok(log)
@@ -136,7 +141,7 @@ async fn write(
 pub(super) async fn list(folder: &Location) -> Result<Vec<Snapshot>, ToolError> {
     let listed = folder.store.list_with_delimiter(Some(&folder.path)).await;
     let objects = listed
-        .map_err(|problem| file_error("list", folder, objects::describe(&problem)))?
+        .map_err(|problem| file_error("list", folder, object_storage::describe(&problem)))?
         .objects;
     Ok(objects
         .iter()

@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use node::config::{ConfiguredTopics, metadata_partition};
 use node::metadata::Decision;
 use node::metadata::image::Partition;
 use node::metadata::record::{Record, TopicRecord};
@@ -15,6 +14,7 @@ use storage::log::StopKind;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 use uuid::Uuid;
 use weir_config::{BrokerConfig, Settings};
+use weir_settings::{ConfiguredTopics, metadata_partition};
 
 use super::verify::Report;
 use super::{KeyArgs, RepairArgs, repair as repairing};

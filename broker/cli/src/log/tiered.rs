@@ -6,12 +6,12 @@
 use std::io;
 
 use consensus::RemoteState;
-use remote::Pointer;
 use storage::journal::{Checkpoint, CleanedSegment, EntryKind, EpochStart, GroupId, GroupState, Journal, Record};
 use storage::log::repair::RepairPlan;
 use storage::log::{DAMAGE, LOG, LogFiles, SNAPSHOT, parse_name};
 use storage::record_batch::without_records;
 use storage::ring::RingBatches;
+use tiered_storage::Pointer;
 
 use super::repair::{plan_repair, repair, repair_message};
 use super::verify::print_line;

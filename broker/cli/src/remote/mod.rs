@@ -8,8 +8,8 @@ mod verify;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use remote::encryption::MasterKeys;
 use storage::disk::encrypted::Entropy;
+use tiered_storage::encryption::MasterKeys;
 use weir_config::KeySource;
 use weir_config::encryption::read_keys;
 

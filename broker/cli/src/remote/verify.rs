@@ -9,13 +9,13 @@ use client::Cluster;
 use client::admin::Resource;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use node::metadata::remote_repair::{Reply, Request};
-use objects::{Location, Options, RemoteStore};
-use remote::{
+use object_storage::{Location, Options, RemoteStore};
+use serde::Serialize;
+use storage::journal::GroupId;
+use tiered_storage::{
     Bucket, Inspector, Keys, Kind, OWNER, ObjectId, Pointer, RemoteError, Segment, deletion_marker, partition_prefix,
     topic_prefix,
 };
-use serde::Serialize;
-use storage::journal::GroupId;
 use uuid::Uuid;
 
 use super::master_keys;

@@ -5,15 +5,14 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use kafka_protocol::messages::{ApiKey, DescribeLogDirsRequest, DescribeLogDirsResponse};
+use weir_metadata::fault::{PartitionFault, strays_of};
+use weir_metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, offsets_partition};
 
 use super::offsets::TopicPartition;
 use super::tie_breakers::TIE_BREAKER_TAG;
 use crate::cluster::{COORDINATOR_SUBJECT, Cluster};
 use crate::error::{ClientError, ErrorCode};
 use crate::topic_name;
-use node::fault::PartitionFault;
-use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, offsets_partition};
-use node::strays_of;
 
 /// An empty tagged field that marks a log directory as belonging to a node of a Weir cluster.
 pub const NODE_TAG: i32 = 10_004;

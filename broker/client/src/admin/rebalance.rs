@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest};
-use node::metadata::rebalance::{Command, Query, Report, decode, encode};
+use weir_metadata::rebalance::{Command, Query, Report, decode, encode};
 
 use crate::cluster::{Cluster, Effect};
 use crate::error::{ClientError, check_error_code};

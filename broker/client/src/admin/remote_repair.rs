@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kafka_protocol::messages::ElectLeadersRequest;
-use node::metadata::remote_repair::{Reply, Request, decode, encode};
+use weir_metadata::remote_repair::{Reply, Request, decode, encode};
 
 use crate::cluster::{Cluster, Effect};
 use crate::error::{ClientError, check_code};

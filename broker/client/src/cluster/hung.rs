@@ -9,8 +9,8 @@ use std::sync::Weak;
 use std::task::Poll;
 use std::time::Duration;
 
-use node::config::HostPort;
 use tokio::time::{Instant, sleep, timeout};
+use weir_settings::HostPort;
 
 use super::{Cluster, broker_list_request};
 use crate::connection::Connection;

@@ -18,10 +18,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use weir_metadata::fault::{PartitionFault, TAG};
+use weir_settings::HostPort;
 
 use crate::{ErrorCode, str_bytes, topic_name};
-use node::config::HostPort;
-use node::fault::{PartitionFault, TAG};
 
 /// All of these versions identify topics by name.
 const SUPPORTED_VERSIONS: [(ApiKey, i16); 7] = [

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use kafka_protocol::messages::BrokerId;
-use node::config::HostPort;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
+use weir_settings::HostPort;
 
 use super::fake_broker::{ResponseKind, metadata, serve};
 use super::{LONG_TIMEOUT, TOPIC};

@@ -15,12 +15,12 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{FetchResponse, FindCoordinatorResponse, ListOffsetsResponse, MetadataRequest};
 use storage::compression::Codec;
 use storage::record_batch::BatchBuilder;
+use weir_metadata::fault::{FaultKind, PartitionFault};
 
 use super::admin::{OffsetSpec, Resource, ResourceKind};
 use super::consume::{Consumer, FetchOptions, Position};
 use super::{ClientError, Cluster, ErrorCode, Options, topic_name};
 use fake_broker::{FakeBroker, RequestKind, ResponseKind};
-use node::fault::{FaultKind, PartitionFault};
 
 const TOPIC: &str = "t";
 const STORAGE_ERROR: i16 = 56;

@@ -3,7 +3,7 @@
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 
-use super::assigned::Family;
+use crate::group::Family;
 
 /// An error code, and a message for the APIs that carry one.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -54,11 +54,9 @@ mod txn_offsets;
 mod tests;
 
 pub use appends::AppendId;
-pub use assigned::Family;
 pub(crate) use assigned::epochs::JOINING_EPOCH;
-pub use assigned::timing::{Bounded, Timing};
 pub use config::{GroupConfig, MAX_NAME_BYTES};
-pub use consumer::{Assignor, CheckedHeartbeat, ConsumerConfig, Lookup, LookupResult};
+pub use consumer::{CheckedHeartbeat, Lookup, LookupResult};
 pub use group_error::{GroupError, append_error};
 pub use member_memory::MemberMemory;
 pub(crate) use metrics::Events;
@@ -66,8 +64,11 @@ pub use metrics::{GroupMetrics, StateCounts};
 pub use offset_memory::OffsetMemory;
 pub use runtime::{Client, Effect, MetadataSource, Now, Response, Token, UuidSource};
 pub use shard::Shard;
-pub use share::{CheckedShareHeartbeat, ShareGroupConfig, ShareGroupSeed, StateChange, StateOrder};
-pub use streams::{CheckedStreamsHeartbeat, StreamsConfig};
+pub use share::{CheckedShareHeartbeat, ShareGroupSeed, StateChange, StateOrder};
+pub use streams::CheckedStreamsHeartbeat;
+pub use weir_settings::coordinators::{
+    Assignor, Bounded, ConsumerConfig, Family, ShareGroupConfig, StreamsConfig, Timing,
+};
 
 // Aliases kept for API compatibility.
 pub use GroupError as Refusal;

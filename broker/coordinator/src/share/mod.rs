@@ -7,7 +7,6 @@
 //!
 //! All decisions are pure. [`read`] and [`dead_letters`] read the local and remote log, and block only on the disk.
 
-mod config;
 pub mod dead_letters;
 pub mod queue;
 pub mod read;
@@ -19,9 +18,9 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use uuid::Uuid;
 
-pub use config::{DEAD_LETTER_TOPIC, OFFSET_RESET, OffsetReset, Rules, ShareConfig};
 pub use queue::Queue;
 pub use state::Summary;
+pub use weir_settings::coordinators::{DEAD_LETTER_TOPIC, OFFSET_RESET, OffsetReset, Rules, ShareConfig};
 
 /// Identifies a share-partition: one partition as consumed by one share group.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

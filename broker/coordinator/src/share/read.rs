@@ -10,10 +10,10 @@ use storage::disk::read_exact_at;
 use storage::log::{Fetched, LogError, LogPosition};
 use storage::record_batch::{BatchHeader, HEADER_LEN};
 use storage::txn_index::Aborted;
+use tiered_storage::Batches;
 use weir_wire::Part;
 
 use super::queue::{Acquired, Batch};
-use node::tiering::remote::Batches;
 use node::tiering::{self, TieredRead};
 use node::{Isolation, Node, Partition, Visible};
 

@@ -99,7 +99,7 @@ impl Shard {
 
     /// Handles a request about a transactional id.
     pub fn ask(&mut self, token: Token, id: &str, request: TransactionRequest, now: Now) {
-        if let Err(error) = self.runtime.config.check(id, &request) {
+        if let Err(error) = check_request(&self.runtime.config, id, &request) {
             return self.runtime.reject(token, error);
         }
         if !self.entries.contains_key(id) {
@@ -339,18 +339,16 @@ impl Runtime {
     }
 }
 
-impl TransactionConfig {
-    /// Validates a request independently of any stored state.
-    ///
-    /// # Errors
-    /// INVALID_REQUEST for the id, INVALID_TRANSACTION_TIMEOUT.
-    pub fn check(&self, id: &str, request: &TransactionRequest) -> Result<(), ResponseError> {
-        match request {
-            _ if id.is_empty() || id.len() > record::MAX_ID_BYTES => Err(ResponseError::InvalidRequest),
-            TransactionRequest::Init { timeout_ms, .. } if !(1..=self.max_timeout_ms).contains(timeout_ms) => {
-                Err(ResponseError::InvalidTransactionTimeout)
-            }
-            _ => Ok(()),
+/// Validates a request independently of any stored state.
+///
+/// # Errors
+/// INVALID_REQUEST for the id, INVALID_TRANSACTION_TIMEOUT.
+pub fn check_request(config: &TransactionConfig, id: &str, request: &TransactionRequest) -> Result<(), ResponseError> {
+    match request {
+        _ if id.is_empty() || id.len() > record::MAX_ID_BYTES => Err(ResponseError::InvalidRequest),
+        TransactionRequest::Init { timeout_ms, .. } if !(1..=config.max_timeout_ms).contains(timeout_ms) => {
+            Err(ResponseError::InvalidTransactionTimeout)
         }
+        _ => Ok(()),
     }
 }

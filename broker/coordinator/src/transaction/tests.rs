@@ -232,14 +232,17 @@ fn verifies_only_partitions_added_to_open_transaction() {
 fn rejects_invalid_transactional_id_and_timeout() {
     let config = TransactionConfig::default();
     for id in [String::new(), "x".repeat(32_768)] {
-        assert_eq!(config.check(&id, &init(None)), Err(InvalidRequest));
+        assert_eq!(super::check_request(&config, &id, &init(None)), Err(InvalidRequest));
     }
     for timeout_ms in [0, -1, config.max_timeout_ms + 1] {
         let request = TransactionRequest::Init {
             timeout_ms,
             known: None,
         };
-        assert_eq!(config.check(ID, &request), Err(InvalidTransactionTimeout));
+        assert_eq!(
+            super::check_request(&config, ID, &request),
+            Err(InvalidTransactionTimeout)
+        );
     }
 }
 

@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use model::{Error, Result};
 use node::metadata::features::has_level_2;
-use redis_commands::batch_rows::{BatchRows, Effects};
-use redis_commands::connections::is_listing;
-use redis_commands::layout::{self, stored};
-use redis_commands::memory::{Charge, OUT_OF_MEMORY};
-use redis_commands::waiters::{Claim, Serving, Waiter};
 use tables::{BatchPause, CommandBatch, Topic, yield_now};
 use weir_network::audit::Ending;
+use weir_redis::batch_rows::{BatchRows, Effects};
+use weir_redis::connections::is_listing;
+use weir_redis::layout::{self, stored};
+use weir_redis::memory::{Charge, OUT_OF_MEMORY};
+use weir_redis::waiters::{Claim, Serving, Waiter};
 
 use super::commands::{Command, Handler};
 use super::failure::unknown_outcome;
@@ -403,7 +403,7 @@ fn execute_one(
     let done = match command.does {
         Handler::Rows(handler) => rows.attempt(handler, args, out),
         Handler::Talk(handler) => handler(context, args, out).and_then(|()| out.check_length(begin)),
-        Handler::Whole(kind) => rows.attempt(redis_commands::keyspace::handler(kind), args, out),
+        Handler::Whole(kind) => rows.attempt(weir_redis::keyspace::handler(kind), args, out),
         Handler::Flow(_) => {
             out.ok();
             Ok(())

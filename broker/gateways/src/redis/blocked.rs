@@ -1,4 +1,4 @@
-//! Blocking commands. A client whose attempt finds nothing joins the [queue](redis_commands::waiters) on the leader of its table, where
+//! Blocking commands. A client whose attempt finds nothing joins the [queue](weir_redis::waiters) on the leader of its table, where
 //! writers serve it. It holds no locks. Another node's client joins through [`blocked_remote`](super::blocked_remote).
 //!
 //! A queued client also checks its keys once a second, to notice expiry, writes by Kafka producers and leader changes.
@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::OptionFuture;
-use redis_commands::blocking::{awaited_keys, is_nothing, streams};
-use redis_commands::waiters::Waiter;
 use tables::Route;
 use tokio::time::{Instant, sleep_until, timeout_at};
+use weir_redis::blocking::{awaited_keys, is_nothing, streams};
+use weir_redis::waiters::Waiter;
 
 use super::blocked_remote::{RemoteWait, WAITING};
 use super::commands::Command;

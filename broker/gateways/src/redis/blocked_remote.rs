@@ -7,9 +7,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use redis_commands::blocking::awaited_keys;
 use tables::Route;
 use tokio::time::{Instant, timeout};
+use weir_redis::blocking::awaited_keys;
 
 use super::blocked::{BlockedCommand, WaitLocation};
 use super::commands::Command;

@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use model::{Error, Result};
-use redis_commands::waiters::Serving;
 use tables::{BatchPause, Snapshot};
+use weir_redis::waiters::Serving;
 
 use super::failure::unknown_outcome;
 use super::reply::Replies;

@@ -5,9 +5,9 @@
 
 use bytes::Bytes;
 use node::metadata::decide::is_table;
-use redis_commands::flush::{DELETE, check_options};
-use redis_commands::scan::LARGEST_PAGE;
 use weir_network::audit::Ending;
+use weir_redis::flush::{DELETE, check_options};
+use weir_redis::scan::LARGEST_PAGE;
 
 use super::commands::{Command, KeyspaceCommand};
 use super::failure::is_unknown_outcome;

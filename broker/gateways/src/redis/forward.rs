@@ -15,11 +15,11 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
 use node::Node;
-use redis_commands::memory::{Charge, OUT_OF_MEMORY, SMALL};
 use security::client::Stream;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 use weir_network::peers::Cluster;
+use weir_redis::memory::{Charge, OUT_OF_MEMORY, SMALL};
 
 use super::commands::Command;
 use super::parse::reply::first_reply_len;

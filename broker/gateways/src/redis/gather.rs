@@ -4,9 +4,9 @@
 
 use bytes::Bytes;
 use model::Error;
-use redis_commands::keyspace::RandomKey;
-use redis_commands::scan::Scan;
 use tables::{Keys, PartitionSet, Preference, Route};
+use weir_redis::keyspace::RandomKey;
+use weir_redis::scan::Scan;
 
 use super::commands::{Command, Handler, KeyspaceCommand};
 use super::failure::not_executed;

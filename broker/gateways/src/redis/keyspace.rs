@@ -4,12 +4,12 @@ use std::cell::OnceCell;
 
 use bytes::Bytes;
 use model::{Error, Result};
-use redis_commands::collection::type_name;
-use redis_commands::glob::Matcher;
-use redis_commands::layout::{MARK, is_head, shown};
-use redis_commands::memory::{Charge, OUT_OF_MEMORY};
-use redis_commands::scan::{LARGEST_PAGE, Scan};
 use tables::{BatchPause, Keys, Topic, Values};
+use weir_redis::collection::type_name;
+use weir_redis::glob::Matcher;
+use weir_redis::layout::{MARK, is_head, shown};
+use weir_redis::memory::{Charge, OUT_OF_MEMORY};
+use weir_redis::scan::{LARGEST_PAGE, Scan};
 
 use super::GatewayState;
 use super::commands::KeyspaceCommand;

@@ -3,8 +3,8 @@
 //! With ACLs, a user sees only its own connections, unless it may describe the cluster.
 
 use bytes::Bytes;
-use redis_commands::connections::{Listing, is_listing};
-use redis_commands::subscriptions::Listener;
+use weir_redis::connections::{Listing, is_listing};
+use weir_redis::subscriptions::Listener;
 
 use super::commands::{Command, Handler};
 use super::forward::LIST_COMMAND;

@@ -1,7 +1,7 @@
 //! The Redis gateway: serves the keys of the selected table as strings and collections.
 //!
 //! [`connection`] does the I/O, [`parse`] splits the input into commands, [`auth`] authorizes them, and [`runner`] executes them in
-//! batches. The commands themselves are in the crate [`redis_commands`]. In a cluster, [`route`] chooses the node and [`forward`] sends
+//! batches. The commands themselves are in the crate [`weir_redis`]. In a cluster, [`route`] chooses the node and [`forward`] sends
 //! the command there. [`sweep`] removes the records of deleted collections.
 
 mod auth;
@@ -36,21 +36,21 @@ use std::time::Instant;
 
 use node::{LogLimiter, Node};
 use parking_lot::Mutex;
-use redis_commands::connections::Clients;
-use redis_commands::lua::Scripts;
-use redis_commands::subscriptions::Subscriptions;
-use redis_commands::waiters::Waiters;
-use redis_commands::{commands, failure, number, reply, rows, server_commands};
 use server_commands::{Client, ServerContext};
 use tables::{Tables, Topic, Values};
 use weir_network::connection::Control;
 use weir_network::connection::handover::{HandedOver, ProtocolHandler};
 use weir_network::peers::Cluster;
+use weir_redis::connections::Clients;
+use weir_redis::lua::Scripts;
+use weir_redis::subscriptions::Subscriptions;
+use weir_redis::waiters::Waiters;
+use weir_redis::{commands, failure, number, reply, rows, server_commands};
 
 use crate::TableAuthorizer;
 
 // Public here because this is its released path.
-pub use redis_commands::parse;
+pub use weir_redis::parse;
 
 /// The topic of database 0. Database N uses `redis-N`.
 const DEFAULT_DATABASE_TOPIC: &str = "redis";

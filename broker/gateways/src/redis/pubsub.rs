@@ -1,7 +1,7 @@
 //! Pub/sub. Messages are not stored. Once the preceding writes are committed, they go to the subscribers on all responsive nodes.
 
 use bytes::Bytes;
-use redis_commands::subscriptions::{Listener, Message, Source};
+use weir_redis::subscriptions::{Listener, Message, Source};
 
 use super::commands::Command;
 use super::forward::PUBLISH_COMMAND;

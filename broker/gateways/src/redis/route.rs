@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::{Error, Values};
-use redis_commands::layout::stored;
 use tables::{Route, Topic};
+use weir_redis::layout::stored;
 
 use super::commands::{Command, Handler, KeyspaceCommand};
 use super::failure::{not_executed, unknown_outcome};

@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::{Error, Result};
-use redis_commands::blocking::patience;
-use redis_commands::connections::is_listing;
-use redis_commands::subscriptions::Message;
-use redis_commands::waiters::Claim;
 use tables::{LedPartitions, Settling};
 use weir_network::authentication::Caller;
 use weir_network::connection::response_memory::ResponseReservation;
 use weir_network::quotas::ByteThrottle;
+use weir_redis::blocking::patience;
+use weir_redis::connections::is_listing;
+use weir_redis::subscriptions::Message;
+use weir_redis::waiters::Claim;
 
 use super::blocked::BlockedCommand;
 use super::commands::{Command, Handler, ServerHandler, SessionCommand};

@@ -1,8 +1,8 @@
 //! Per-connection state that persists between commands.
 
 use bytes::Bytes;
-use redis_commands::subscriptions::Listener;
 use tables::Topic;
+use weir_redis::subscriptions::Listener;
 
 use super::commands::Command;
 use super::server_commands::Client;

@@ -1,12 +1,12 @@
-//! Commits a batch whose new collections are [staged](redis_commands::staging).
+//! Commits a batch whose new collections are [staged](weir_redis::staging).
 
 use std::collections::HashSet;
 
 use bytes::Bytes;
 use model::{Error, Result};
-use redis_commands::layout::{Id, part_of};
-use redis_commands::staging::Staged;
 use tables::{BatchPause, CommandBatch, Settling, Topic};
+use weir_redis::layout::{Id, part_of};
+use weir_redis::staging::Staged;
 
 use super::runner::with_timeout;
 

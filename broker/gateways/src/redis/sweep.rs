@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 
 use model::{Error, Result};
 use parking_lot::Mutex;
-use redis_commands::batch_rows::BatchRows;
-use redis_commands::collection::{collect_garbage, is_abandoned, is_garbage_record};
-use redis_commands::layout::{Id, part_of};
 use tables::{CommandBatch, Route, Topic, Values};
+use weir_redis::batch_rows::BatchRows;
+use weir_redis::collection::{collect_garbage, is_abandoned, is_garbage_record};
+use weir_redis::layout::{Id, part_of};
 
 use super::GatewayState;
 use super::keyspace::{has_collections, run_blocking_or_halt};

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use model::{Error, Result};
-use redis_commands::layout::stored;
 use tables::{BatchPause, Route, Topic, Values};
+use weir_redis::layout::stored;
 
 use super::batch::{collection_head_key, prefetch};
 use super::forward::WATCH_STATE_COMMAND;

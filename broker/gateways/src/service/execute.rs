@@ -7,7 +7,7 @@ use node::metadata::image::{Overrides, ResourceType};
 use serde_json::json;
 use table_api::{ApiError, Change, Operation, Reply, Request, Table, Transaction};
 use tables::{ACCEPT_LOSS, DeclaredIndexes, Topic, WriteId};
-use weir_network::table_conversion::{self, CheckError, Passed};
+use weir_network::loss_check::{self, CheckError, Passed};
 
 use super::columns::needs_registry_columns;
 use super::forward::LazyHttpRequest;
@@ -132,7 +132,7 @@ impl TableService {
             CheckError::Loss(_) => Error::invalid(error.to_string()),
             CheckError::Unfinished { .. } => Error::Unavailable(error.to_string()),
         };
-        let passed = table_conversion::check((node, client), topic.name(), settings, table_conversion::deadline());
+        let passed = loss_check::check((node, client), topic.name(), settings, loss_check::deadline());
         let Passed { added, tail } = passed.await.map_err(refusal)?;
         changes.extend(added.map(|(name, value)| (name.to_owned(), value)));
         let topic = topic.clone();

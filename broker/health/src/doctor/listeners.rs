@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
-use node::config::HostPort;
 use security::Protocol;
+use weir_settings::HostPort;
 
 use super::facts::Broker;
 

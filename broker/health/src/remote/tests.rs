@@ -1,4 +1,4 @@
-use node::tiering::remote::{Operation, RemoteError};
+use tiered_storage::{Operation, RemoteError};
 
 use super::*;
 use crate::{Finding, Severity, group_by_cause};

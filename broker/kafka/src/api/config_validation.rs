@@ -1,6 +1,6 @@
 //! Validates config changes on the receiving broker before the controller stores them. TLS and SASL changes must be
 //! sent to the affected broker, which has the files; if one cannot be applied, the whole request is rejected. Also
-//! validates cordoning of log directories, and changes that can hide or delete a table's rows ([`table_conversion`]).
+//! validates cordoning of log directories, and changes that can hide or delete a table's rows ([`loss_check`]).
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use tables::ACCEPT_LOSS;
 use weir_config::describe::is_weir_specific;
 use weir_network::authorization::{self, CLUSTER, Operation};
 use weir_network::connection::{Outcome, Request};
-use weir_network::table_conversion::{self, CheckError, Tail};
+use weir_network::loss_check::{self, CheckError, Tail};
 
 use super::incremental_alter_configs::{APPEND, DELETE, SET, SUBTRACT};
 use super::{Context, Handler, forward, reply};
@@ -207,7 +207,7 @@ impl ConfigChange {
         // A cluster link copies the settings of an existing table. Trusting the client id is safe, because this is not access control.
         let is_link = request.header.client_id.as_deref() == Some("weir-link");
         let client = context.registry.get().map(|registry| registry.internal_client());
-        let (kind, deadline) = (authorization::ResourceType::Topic, table_conversion::deadline());
+        let (kind, deadline) = (authorization::ResourceType::Topic, loss_check::deadline());
         let mut tails = Vec::new();
         for topic in &mut self.resources {
             if !topic.has_table_settings() {
@@ -220,7 +220,7 @@ impl ConfigChange {
             let cannot_fail = self.validate_only && tables::take_accept_loss(&mut settings.clone());
             let is_allowed = (context.access).may(&request.connection, Operation::AlterConfigs, kind, &topic.name);
             if is_allowed && !is_link && !cannot_fail {
-                let passed = table_conversion::check((&context.node, client), &topic.name, settings, deadline).await?;
+                let passed = loss_check::check((&context.node, client), &topic.name, settings, deadline).await?;
                 tails.extend(passed.tail);
                 if let Some((name, value)) = passed.added {
                     // The request may have deleted the setting.

@@ -17,7 +17,6 @@ use kafka_protocol::messages::describe_configs_response::{
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, HeaderVersion, StrBytes};
 use link::definition::is_secret;
-use node::config::ConfigSource;
 use node::metadata::decide::Refusal;
 use node::metadata::image::{Image, Overrides, ResourceType};
 use node::metadata::topic_name::{is_internal_topic, validate_topic_name};
@@ -28,6 +27,7 @@ use weir_config::topic::TopicKind;
 use weir_config::{BrokerConfig, ConfigEntry};
 use weir_network::connection::{Outcome, Request};
 use weir_network::peers::Forwarded;
+use weir_settings::ConfigSource;
 use weir_wire::{BodyWriter, EncodeError, Response};
 
 use super::guard::denial_message;
@@ -36,8 +36,8 @@ use super::{Context, forward};
 use crate::controller::decide::{ApiError, parse_resource_type};
 use crate::controller::describe::BROKER_LOGGER;
 use crate::error_fields::ErrorFields;
+use crate::live_config::controller_settings;
 use crate::loggers::Level;
-use crate::settings::controller_settings;
 
 /// The maximum number of resources that are described on the connection's task. More would block it too long.
 const MAX_INLINE_RESOURCES: usize = 4;

@@ -19,7 +19,7 @@ use kafka_protocol::messages::describe_log_dirs_response::{
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use node::dirs::LogDir;
-use node::{Node, PartitionFault, fault, tagged_strays};
+use node::{Node, PartitionFault, fault};
 use storage::journal::GroupId;
 use tables::Tables;
 use weir_network::broker_context::BrokerContext;
@@ -122,7 +122,7 @@ fn describe(node: &Node, dir: &LogDir, content: DirContents) -> DescribeLogDirsR
     };
     let mut tagged_dir = fault_tagged_fields(node.metadata_trouble().filter(|_| dir.is_first()).as_ref());
     tagged_dir.extend(node.meta().place.map(|_| (client::admin::NODE_TAG, Bytes::new())));
-    tagged_dir.extend(tagged_strays(space.strays));
+    tagged_dir.extend(fault::tagged_strays(space.strays));
     result
         .with_unknown_tagged_fields(tagged_dir)
         .with_topics(topics.collect())

@@ -18,7 +18,7 @@ use weir_network::connection::Request;
 
 use super::Context;
 use crate::controller::decide::{self, ApiError, Decision};
-use crate::settings::{BrokerSchema, controller_settings};
+use crate::live_config::{BrokerSchema, controller_settings};
 
 const LOG_TARGET: &str = "broker::api::changes";
 

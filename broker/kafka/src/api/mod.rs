@@ -114,7 +114,7 @@ use node::Node;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 use weir_config::BrokerConfig;
-use weir_coordinator::coordinator::{CoordinatorSettings, Coordinators};
+use weir_coordinator::coordinator::Coordinators;
 use weir_coordinator::service::share::SharePartitionManager;
 use weir_metrics::LimitCounters;
 use weir_network::audit::Audit;
@@ -299,10 +299,10 @@ pub struct Context {
 
 impl Context {
     /// `config` is the startup configuration. To apply dynamic changes to [`Context::config`], register
-    /// [`crate::settings::LiveConfig`] as an observer of the node, followed by [`Context::coordinators`].
+    /// [`crate::live_config::LiveConfig`] as an observer of the node, followed by [`Context::coordinators`].
     pub fn new(node: Arc<Node>, config: Arc<BrokerConfig>) -> Self {
         let limits = Arc::new(LimitCounters::default());
-        let settings = CoordinatorSettings::from(&*config).counted_in(&limits);
+        let settings = crate::live_config::coordinator_settings(&config).counted_in(&limits);
         let coordinators = Coordinators::new(&node, settings, Arc::new(Uuid::new_v4));
         let audit = Arc::new(Audit::new(&config.access, node.clock().clone()));
         let access = Access::new(node.clone(), config.access.policy.clone(), audit.clone());

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 
-use node::tiering::remote::Manifest;
 use node::{Node, Partition};
+use tiered_storage::Manifest;
 
 /// Returns the largest known epoch up to `epoch`, and its end offset. If the manifest is not cached, an epoch that
 /// ended in the remote log is reported to end at the local log start, which never makes a client truncate.

@@ -10,7 +10,6 @@ use bytes::{Buf, BytesMut};
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::{CreateTopicsRequest, RequestHeader as CodecHeader, TopicName};
 use kafka_protocol::protocol::{Decodable, Encodable, Request as CodecRequest, StrBytes};
-use node::config::{ConfiguredTopics, metadata_partition};
 use node::metadata::decide::{Registration, register_broker};
 use node::metadata::record::BrokerEndpoint;
 use node::{Clock, Node, NodeThreads, OpenNode, SystemClock};
@@ -20,10 +19,11 @@ use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 use uuid::Uuid;
 use weir_config::{Assignment, BrokerConfig, Listener, Origin, Settings};
 use weir_network::connection::{ConnectionInfo, Outcome, Request, Service};
+use weir_settings::{ConfiguredTopics, metadata_partition};
 use weir_wire::{Part, RequestHeader};
 
 use super::{Api, Context};
-use crate::settings::{LiveConfig, Observers};
+use crate::live_config::{LiveConfig, Observers};
 
 /// `node.id` of a test node, unless its properties say otherwise.
 pub const NODE_ID: i32 = 1;

@@ -7,10 +7,10 @@ use client::{ClientError, Cluster, Effect, ErrorCode};
 use futures_util::{StreamExt, stream};
 use kafka_protocol::messages::MetadataResponse;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use node::config::{Origin, Settings};
 use node::metadata::features::{WEIR, supports_level};
 use node::metadata::image::{Image, ResourceType};
 use node::metadata::quorum::topic_default;
+use weir_settings::{Origin, Settings};
 
 use super::CONCURRENCY;
 use super::groups::Offsets;

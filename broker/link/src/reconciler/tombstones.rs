@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 
 use client::admin::{ConfigChange, OffsetSpec, Resource, TopicPartition};
 use client::{ClientError, Cluster};
-use node::config::topic::{TopicConfig, TopicKind};
 use node::metadata::image::ResourceType;
+use weir_settings::topic::{TopicConfig, TopicKind};
 
 use super::groups::Offsets;
 use super::topics::SourceTopic;

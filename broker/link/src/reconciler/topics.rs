@@ -1,11 +1,11 @@
 //! Plans the changes that make a local topic match its source topic. No I/O.
 
 use client::admin::{ConfigChange, ConfigEntry, ConfigSource, NewTopic};
-use node::config::settings::checked_property;
-use node::config::topic::{Effective, TopicKind};
-use node::config::{Origin, Settings, Value, check_tiering, properties, says_tiered};
 use node::metadata::features::level_of_setting;
 use node::metadata::image::Overrides;
+use weir_settings::settings::checked_property;
+use weir_settings::topic::{Effective, TopicKind};
+use weir_settings::{Origin, Settings, Value, check_tiering, properties, says_tiered};
 
 use crate::{Definition, Report, status, topic_settings};
 

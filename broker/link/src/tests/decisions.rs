@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use client::admin::{Committed, ConfigChange, ConfigEntry, ConfigSource};
-use node::config::Settings;
 use node::metadata::image::Overrides;
 use security::acl::{Operation, Pattern, Permission, ResourceType, Rule};
+use weir_settings::Settings;
 
 use crate::copy::session::{PartitionFetch, Session};
 use crate::definition::is_secret;

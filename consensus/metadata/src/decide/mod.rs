@@ -94,7 +94,7 @@ pub fn needs_common_node(image: &Image, overrides: &Overrides) -> bool {
 
 /// Whether a topic with these settings is a table.
 pub fn says_table(overrides: &Overrides) -> bool {
-    crate::config::is_true(overrides, "kv.enable")
+    crate::image::config::is_true(overrides, "kv.enable")
 }
 
 /// The record that deletes a topic, its partitions and its configuration.

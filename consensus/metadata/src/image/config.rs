@@ -7,6 +7,11 @@ use std::path::Path;
 /// The values that were set on a resource, by property name.
 pub type Overrides = BTreeMap<String, String>;
 
+/// Whether a boolean property is set to true.
+pub fn is_true(overrides: &Overrides, name: &str) -> bool {
+    matches!(overrides.get(name), Some(value) if value.trim().eq_ignore_ascii_case("true"))
+}
+
 /// The property that stops new replicas from being placed on a broker.
 pub const CORDONED: &str = "cordoned.log.dirs";
 

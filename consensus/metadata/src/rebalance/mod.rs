@@ -30,9 +30,11 @@ pub use moves::{is_moving, throttle};
 pub use report::{BrokerChange, Command, Preview, PreviewMove, Query, Report, Share, decode, encode, preview};
 pub use state::{Amount, Job, JobState, carry_out};
 
+/// Below this log size, replicating Raft entries is about as fast as installing a snapshot.
+pub const MIN_SNAPSHOT_TRANSFER_BYTES: u64 = 16 << 20;
+
 /// The settings `weir.rebalance.*`, and constants that simulations scale down.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Settings {
     /// `weir.rebalance.enable`.
     pub is_continuous: bool,
@@ -50,29 +52,6 @@ pub struct Settings {
     pub byte_tolerance: u64,
     /// A job ends if nothing is moving, and nothing could be started for this long.
     pub stall_ms: u64,
-}
-
-impl Settings {
-    /// Reads the values from a node's settings.
-    pub fn new(node: &crate::config::Settings) -> Self {
-        let number = |name| node.long(name).max(0) as u64;
-        Settings {
-            is_continuous: node.bool("weir.rebalance.enable"),
-            bytes_per_second: number("weir.rebalance.bytes.per.second"),
-            moves_per_broker: node.count("weir.rebalance.moves.per.broker"),
-            interval_ms: number("weir.rebalance.interval.ms"),
-            dead_broker_ms: number("weir.rebalance.dead.broker.ms"),
-            reserve_percent: number("weir.rebalance.disk.reserve.percent"),
-            byte_tolerance: 16 << 20,
-            stall_ms: 60_000,
-        }
-    }
-}
-
-impl Default for Settings {
-    fn default() -> Self {
-        Settings::new(&crate::config::Settings::default())
-    }
 }
 
 /// A partition's leader and its in-sync replicas.

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use storage::journal::GroupId;
 
+use super::MIN_SNAPSHOT_TRANSFER_BYTES;
 use super::brokers::Brokers;
 use super::disks::Disks;
 use super::moves::{Move, Progress, Replicas};
 use super::planning::PlannedMove;
 use super::{Amount, Facts, Job};
-use crate::config::MIN_SNAPSHOT_TRANSFER_BYTES;
 use crate::image::Image;
 use crate::record::Record;
 

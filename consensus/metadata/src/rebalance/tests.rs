@@ -35,7 +35,12 @@ impl Rig {
             settings: Settings {
                 interval_ms: 1_000,
                 dead_broker_ms: 10_000,
-                ..Settings::default()
+                is_continuous: false,
+                bytes_per_second: 50 << 20,
+                moves_per_broker: 4,
+                reserve_percent: 15,
+                byte_tolerance: 16 << 20,
+                stall_ms: 60_000,
             },
             executor: Executor::default(),
             liveness: Liveness::default(),

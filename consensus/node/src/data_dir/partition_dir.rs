@@ -3,11 +3,9 @@
 //! Invariant: data is removed only if the metadata records that its topic was deleted. Any other unknown directory is
 //! renamed and kept, because the metadata may have lost records.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use bytes::Bytes;
 use storage::disk::{Disk, move_dir, read_file};
 use storage::log::{LOG, PARTITION_METADATA, is_own_name, name_beside, parse_name};
 use uuid::Uuid;
@@ -22,8 +20,6 @@ pub(crate) const STRAY_SUFFIX: &str = "-stray";
 const MAX_STRAYS_PER_NAME: u32 = 1_000;
 /// Created by ext4 in the root of a filesystem.
 const LOST_AND_FOUND: &str = "lost+found";
-/// The tag of the stray directory count in DescribeLogDirs.
-const STRAY_COUNT_TAG: i32 = 10_002;
 
 /// Removes the directory if its topic was deleted, otherwise renames it to a stray name.
 pub(crate) fn remove_or_mark_stray(disk: &dyn Disk, dir: &Path, id: Option<Uuid>, is_deleted: bool) -> io::Result<()> {
@@ -93,19 +89,6 @@ pub fn count_strays(disk: &dyn Disk, data_dir: &Path) -> io::Result<u32> {
         .iter()
         .filter(|entry| entry.is_dir && entry.name.ends_with(STRAY_SUFFIX));
     Ok(strays.count() as u32)
-}
-
-/// Encodes the stray directory count as a tagged field of DescribeLogDirs; `None` if it is 0.
-pub fn tagged_strays(count: u32) -> Option<(i32, Bytes)> {
-    (count > 0).then(|| (STRAY_COUNT_TAG, Bytes::copy_from_slice(&count.to_be_bytes())))
-}
-
-/// Decodes the field written by [`tagged_strays`].
-pub fn strays_of(fields: &BTreeMap<i32, Bytes>) -> u32 {
-    let field = fields
-        .get(&STRAY_COUNT_TAG)
-        .and_then(|field| field.as_ref().try_into().ok());
-    field.map_or(0, u32::from_be_bytes)
 }
 
 /// Reads the topic id from `partition.metadata`; `None` if the file is missing or invalid. A failed read is an error,

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use storage::disk::{Disk, replace_file};
+use weir_settings::{Assignment, Origin, Settings};
 
 use super::DataDirError;
 use super::roster::read_text;
-use crate::config::{Assignment, Origin, Settings};
 
 pub(super) const STORED_SETTINGS: &str = "weir.settings";
 

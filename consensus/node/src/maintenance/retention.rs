@@ -10,11 +10,11 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use storage::journal::{GroupId, Record};
 use storage::log::{LocalRetention, LogConfig};
+use weir_settings::RemoteRules;
 
 use super::IdleCleanup;
 use super::segment_changes::SegmentChanges;
 use crate::base::log;
-use crate::config::RemoteRules;
 use crate::store::context::NodeContext;
 use crate::store::deferred_removal::Removals;
 use crate::store::dirs::LogDir;

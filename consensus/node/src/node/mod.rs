@@ -28,6 +28,7 @@ use crate::maintenance::{
     Cleaner, DeleteRecordsError, DiskSpaces, IdleCleanup, Retention, Schedule, Scrubber, SegmentChanges,
 };
 use crate::metadata::Decision;
+use crate::metadata::fault::PartitionFault;
 use crate::metadata::image::{History, Image, Overrides};
 use crate::reconciler::locator::Locator;
 use crate::reconciler::metadata_cache::Metadata;
@@ -36,7 +37,6 @@ use crate::reconciler::{Reconciler, TopicObserver};
 use crate::store::context::NodeContext;
 use crate::store::deferred_removal::Removals;
 use crate::store::dirs::NOT_RESPONDING;
-use crate::store::fault::PartitionFault;
 use crate::store::flush::{Flusher, Urgency};
 use crate::store::partition::traffic::NodeTraffic;
 use crate::store::partition::{Commit, HostedPartitions, Partition, TopicMap};

@@ -6,7 +6,7 @@ use consensus::ReplicaError;
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-use crate::store::fault::PartitionFault;
+use crate::metadata::fault::PartitionFault;
 
 /// The delay before the second attempt. It doubles with each further failure.
 const INITIAL_BACKOFF_MS: u64 = 1_000;

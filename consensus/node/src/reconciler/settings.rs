@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use weir_settings::{PartitionSettings, RemoteRules};
+
 use super::Reconciler;
-use crate::config::{PartitionSettings, RemoteRules};
 use crate::metadata::decide::is_table;
 use crate::metadata::image::{Image, Overrides, ResourceType};
 use crate::metadata::topic_name::is_internal_topic;

@@ -6,7 +6,6 @@
 pub(crate) mod context;
 pub(crate) mod deferred_removal;
 pub(crate) mod dirs;
-pub mod fault;
 pub(crate) mod flush;
 pub(crate) mod journal;
 pub(crate) mod partition;

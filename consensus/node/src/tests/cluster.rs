@@ -6,12 +6,12 @@ use std::sync::{Arc, Weak};
 use bytes::{Buf, BytesMut};
 use consensus::{FOUNDER, Fate, RemoteState};
 use parking_lot::Mutex;
-use remote::simulated::{SimulatedRuntime, SimulatedStore};
 use storage::compression::Codec;
 use storage::journal::GroupId;
 use storage::leader_epochs::FIRST_RECOVERY_EPOCH;
 use storage::planted::Defect;
 use storage::record_batch::{Admitted, BatchBuilder, BatchHeader, Marker, ProducedBatch};
+use tiered_storage::simulated::{SimulatedRuntime, SimulatedStore};
 use uuid::Uuid;
 
 use super::tiered::RuntimeClock;

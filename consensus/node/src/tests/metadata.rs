@@ -9,8 +9,8 @@ use storage::disk::simulated::Fault;
 use super::append;
 use crate::fixture::{NODE_ID, TestNode, cluster_disk};
 use crate::metadata::Decision;
+use crate::metadata::fault::FaultKind;
 use crate::metadata::record::{Record, TopicRecord};
-use crate::store::fault::FaultKind;
 
 fn wait_until(mut condition: impl FnMut() -> bool) {
     let begun = Instant::now();

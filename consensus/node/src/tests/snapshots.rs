@@ -9,8 +9,8 @@ use storage::disk::{Disk, SimulatedDisk, read_file};
 use storage::log::LOG;
 use storage::planted::Defect;
 use uuid::Uuid;
+use weir_settings::SnapshotSettings;
 
-use crate::config::SnapshotSettings;
 use crate::fixture::{NODE_ID, TestNode, assert_detects};
 use crate::metadata::Decision;
 use crate::metadata::features::has_level_2;

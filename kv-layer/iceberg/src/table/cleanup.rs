@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use objects::object_store;
+use object_storage::object_store;
 use uuid::Uuid;
 
 use super::Table;

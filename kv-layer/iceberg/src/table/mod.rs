@@ -19,9 +19,9 @@ mod tests;
 use std::num::NonZeroUsize;
 
 use bytes::Bytes;
-use objects::Location;
-use objects::object_store::path::Path;
-use objects::object_store::{self, ObjectStoreExt, PutMode};
+use object_storage::Location;
+use object_storage::object_store::path::Path;
+use object_storage::object_store::{self, ObjectStoreExt, PutMode};
 use serde_json::json;
 use uuid::Uuid;
 

@@ -7,7 +7,6 @@ use std::path::Path;
 use std::sync::{Arc, Weak};
 
 use model::{Error, Index, Result};
-use node::config::{ConfiguredTopics, NodeConfig, metadata_partition};
 use node::metadata::image::Image;
 use node::{
     Clock, Node, NodeThreads, OpenNode, Partition, RingSettings, StartError, StoredSettings, SystemClock,
@@ -17,6 +16,7 @@ use rustix::process::{Resource, getrlimit};
 use storage::disk::{DirLock, Disk, LockError, RealDisk, SimulatedDisk};
 use tables::Tables;
 use uuid::Uuid;
+use weir_settings::{ConfiguredTopics, NodeConfig, metadata_partition};
 
 use super::maintenance::Maintenance;
 use super::topic_settings::EmbeddedSettings;

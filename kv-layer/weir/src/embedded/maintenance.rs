@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
-use node::config::NodeConfig;
 use node::{CleanerSettings, Node};
 use parking_lot::{Condvar, Mutex};
 use tables::Tables;
+use weir_settings::NodeConfig;
 
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_millis(20);
 /// How often expired rows are deleted.

@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
-use node::config::ConfiguredTopics;
-use node::config::RemoteRules;
 use node::metadata::decide::says_table;
 use node::metadata::image::Overrides;
 use node::{PartitionSettings, TopicSettings};
 use storage::log::LogConfig;
+use weir_settings::ConfiguredTopics;
+use weir_settings::RemoteRules;
 
 /// Long enough that producer state never expires.
 const NEVER_EXPIRE_MS: i64 = i64::MAX / 4;
@@ -47,7 +47,7 @@ impl TopicSettings for EmbeddedSettings {
 
 #[cfg(test)]
 mod tests {
-    use node::config::{NodeConfig, Settings};
+    use weir_settings::{NodeConfig, Settings};
 
     use super::*;
 

@@ -4,12 +4,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ::node::metadata::record::Record;
-use broker::config::{Assignment, BrokerConfig, Origin, Settings, java_properties, properties};
 use storage::journal::Journal;
 use storage::leader_epochs::LeaderEpochs;
 use storage::offset_index::OffsetIndexView;
 use storage::producer_state::ProducerStates;
 use storage::time_index::TimeIndexView;
+use weir_config::{Assignment, BrokerConfig, Origin, Settings, java_properties, properties};
 
 use super::checksums;
 use super::template::{File, KILLED, STOPPED, disk_of};

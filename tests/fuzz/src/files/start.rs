@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ::node::{Node, Partition};
-use broker::coordinator::{CoordinatorSettings, Coordinators};
 use storage::compression::Codec;
 use storage::disk::SimulatedDisk;
 use storage::log::{LogFiles, verify};
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 use uuid::Uuid;
+use weir_coordinator::coordinator::Coordinators;
 
 use super::checksums::fix_checksums;
 use super::template::{File, KILLED, STOPPED, disk_of};
@@ -54,7 +54,7 @@ pub(super) fn run(choices: &mut Choices<'_>) {
     };
     let coordinators = Arc::new(Coordinators::new(
         &node,
-        CoordinatorSettings::from(&*config),
+        weir_kafka::live_config::coordinator_settings(&config),
         Arc::new(Uuid::new_v4),
     ));
     node.set_observer(coordinators.clone());

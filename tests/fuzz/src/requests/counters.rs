@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use broker::wire::ApiSpec;
-use broker::wire::versions::APIS;
 use parking_lot::Mutex;
+use weir_wire::ApiSpec;
+use weir_wire::versions::APIS;
 
 /// The counts file is written once per this many inputs.
 const WRITE_EVERY: u64 = 1_000;

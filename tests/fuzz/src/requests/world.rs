@@ -9,15 +9,15 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use ::node::{Clock, Node};
-use broker::api::{Api, Context};
-use broker::connection::{ConnectionInfo, Outcome, Request, Service};
-use broker::settings::{LiveConfig, Observers};
-use broker::wire::versions::APIS;
-use broker::wire::{ApiSpec, Part, RequestHeader, Response};
 use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 use storage::disk::SimulatedDisk;
 use tokio::runtime::Runtime;
+use weir_kafka::api::{Api, Context};
+use weir_kafka::live_config::{LiveConfig, Observers};
+use weir_network::connection::{ConnectionInfo, Outcome, Request, Service};
+use weir_wire::versions::APIS;
+use weir_wire::{ApiSpec, Part, RequestHeader, Response};
 
 use super::counters::count;
 use super::known_values::{KnownValues, Membership};
@@ -218,7 +218,7 @@ impl World {
     }
 
     fn call(&mut self, key: ApiKey, version: i16, body: Vec<u8>) {
-        let api = broker::wire::versions::by_key(key as i16).expect("an API of the setup requests");
+        let api = weir_wire::versions::by_key(key as i16).expect("an API of the setup requests");
         let sent = SentRequest {
             api,
             version,

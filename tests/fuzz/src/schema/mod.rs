@@ -100,7 +100,7 @@ impl Messages {
 }
 
 /// The schemas of all client APIs.
-pub static MESSAGES: LazyLock<Messages> = LazyLock::new(|| parse::messages(broker::wire::schema::MESSAGES));
+pub static MESSAGES: LazyLock<Messages> = LazyLock::new(|| parse::messages(weir_wire::schema::MESSAGES));
 
 impl Message {
     /// Returns one encoded message per array, in which that array's length is replaced by the maximum encodable value.

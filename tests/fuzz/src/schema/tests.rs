@@ -1,4 +1,4 @@
-use broker::wire::versions::APIS;
+use weir_wire::versions::APIS;
 
 use super::*;
 
@@ -85,7 +85,7 @@ fn rejects_truncated_message_and_trailing_bytes() {
 /// The broker's own validation uses the same schemas, and must consume exactly the whole message.
 #[test]
 fn broker_rejects_truncated_messages_and_huge_array_lengths() {
-    use broker::wire::schema::{check_request, check_response};
+    use weir_wire::schema::{check_request, check_response};
     for api in &APIS {
         let key = api.key;
         for version in api.min..=api.max {

@@ -2,8 +2,8 @@
 
 use std::io;
 
-use broker::wire::versions::APIS;
-use fuzz_bodies::schema::{Field, Kind, MESSAGES, Value, Values, write};
+use weir_fuzz::schema::{Field, Kind, MESSAGES, Value, Values, write};
+use weir_wire::versions::APIS;
 
 use super::Target;
 

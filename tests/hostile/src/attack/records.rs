@@ -60,7 +60,7 @@ fn bomb(codec: Codec, size: usize) -> Vec<u8> {
     record.extend(inner);
     record.resize(record.len() + size + 1, 0);
     bytes.extend(compress(codec, Some(1), &record).expect("zeros can be compressed"));
-    fuzz_bodies::batches::mend(&mut bytes);
+    weir_fuzz::batches::mend(&mut bytes);
     bytes
 }
 

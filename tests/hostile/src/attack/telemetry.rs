@@ -2,9 +2,9 @@
 
 use std::io;
 
-use fuzz_bodies::schema::put_varint;
 use kafka_protocol::messages::ApiKey;
 use storage::compression::{Codec, compress};
+use weir_fuzz::schema::put_varint;
 
 use super::Target;
 use crate::raw::{RawClient, array, text};

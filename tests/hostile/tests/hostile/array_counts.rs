@@ -4,14 +4,14 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use broker::wire::versions::APIS;
 use crash_tests::fixture::Fixture;
 use crash_tests::ledger::Ledger;
 use crash_tests::summary::print_status;
-use fuzz_bodies::schema::MESSAGES;
 use hostile_tests::attack::Ones;
 use hostile_tests::raw::RawClient;
 use kafka_protocol::messages::ApiKey;
+use weir_fuzz::schema::MESSAGES;
+use weir_wire::versions::APIS;
 
 /// Enough for the broker to start, but far too little for such an array, even with the smallest elements.
 const ADDRESS_SPACE_KIB: u64 = 6 << 20;

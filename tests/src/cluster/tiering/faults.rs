@@ -7,8 +7,8 @@ use node::metadata::image::Image;
 use node::metadata::record::{Record, RemoveTopicRecord};
 use node::peers::Frame;
 use node::{DeleteRecordsError, Partition};
-use remote::simulated::Faults;
 use storage::journal::GroupId;
+use tiered_storage::simulated::Faults;
 use uuid::Uuid;
 
 use super::plan::{ENABLE, LOCAL_BYTES, TRANSIENT, config};

@@ -24,9 +24,9 @@ use std::sync::Arc;
 
 use node::metadata::features::{WEIR, has_level_2};
 use node::metadata::image::Image;
-use remote::simulated::{SimulatedRuntime, SimulatedStore};
-use remote::{Bucket, Keys};
 use storage::journal::GroupId;
+use tiered_storage::simulated::{SimulatedRuntime, SimulatedStore};
+use tiered_storage::{Bucket, Keys};
 
 use super::world::{Event, World};
 use crate::simulation::{Broken, Random};

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
-use remote::Footer;
 use storage::log::LogReader;
 use storage::record_batch::{BatchHeader, Marker, Record, Records, verify_crc};
 use storage::txn_index::Aborted;
+use tiered_storage::Footer;
 
 pub(super) const MAX_DECOMPRESSED: usize = 1 << 20;
 /// A batch grows by at most this much when compaction stamps it.

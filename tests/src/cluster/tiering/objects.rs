@@ -5,11 +5,11 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use remote::simulated::{Change, SimulatedStore, ready};
-use remote::{
+use storage::journal::GroupId;
+use tiered_storage::simulated::{Change, SimulatedStore, ready};
+use tiered_storage::{
     Bucket, Kind, Manifest, OWNER, ObjectId, Owner, Pointer, RemoteError, Segment, partition_prefix, topic_prefix,
 };
-use storage::journal::GroupId;
 use uuid::Uuid;
 
 use super::model::Model;

@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use bytes::Bytes;
 use node::Clock;
 use node::tiering::RemoteStorage;
-use remote::encryption::MasterKeys;
-use remote::simulated::{SimulatedRuntime, SimulatedStore};
-use remote::{Cipher, Keys, Listed, Owner, RemoteError, Reply, Store};
 use storage::disk::encrypted::{Entropy, KEY_LEN, MasterKey};
+use tiered_storage::encryption::MasterKeys;
+use tiered_storage::simulated::{SimulatedRuntime, SimulatedStore};
+use tiered_storage::{Cipher, Keys, Listed, Owner, RemoteError, Reply, Store};
 
 use super::readers::Readers;
 use crate::cluster::world::World;

@@ -10,8 +10,8 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use node::tiering::{ReadError, TieredRead};
 use node::{Isolation, Node, Partition, Visible};
-use remote::RemoteError;
 use storage::log::{LogError, TimestampedOffset};
+use tiered_storage::RemoteError;
 
 use super::model::{MAX_DECOMPRESSED, Model};
 use super::{Log, Tiering};

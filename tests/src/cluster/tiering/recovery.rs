@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use node::metadata::image::ResourceType;
 use node::{Node, Partition};
-use remote::{ObjectId, Pointer, Runtime, partition_prefix, topic_prefix};
 use storage::journal::GroupId;
+use tiered_storage::{ObjectId, Pointer, Runtime, partition_prefix, topic_prefix};
 use uuid::Uuid;
 
 use super::faults::{HEALTHY, OUTAGE};

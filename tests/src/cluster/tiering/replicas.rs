@@ -1,7 +1,7 @@
 //! Checks each replica's remote log pointer and log start offset after every action of its node.
 
 use node::Partition;
-use remote::Pointer;
+use tiered_storage::Pointer;
 
 use super::Tiering;
 use super::objects::VALID_MANIFESTS;

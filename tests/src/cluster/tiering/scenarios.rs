@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use node::Partition;
 use node::tiering::RemoteSettings;
-use remote::simulated::{Faults, ready};
-use remote::{Manifest, Round};
+use tiered_storage::simulated::{Faults, ready};
+use tiered_storage::{Manifest, Round};
 
 use super::faults::{HEALTHY, OUTAGE};
 use super::plan::{ENABLE, LOCAL_BYTES};

@@ -4,13 +4,13 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use node::config::{NodeConfig, Settings};
 use node::metadata::image::Image;
 use node::{Node, Partition, TopicObserver};
-use remote::simulated::SimulatedRuntime;
-use remote::{Lane, Runtime};
 use tables::{Network, RpcError, Tables, Task};
+use tiered_storage::simulated::SimulatedRuntime;
+use tiered_storage::{Lane, Runtime};
 use uuid::Uuid;
+use weir_settings::{NodeConfig, Settings};
 
 use crate::cluster::world::World;
 use crate::simulation::Broken;

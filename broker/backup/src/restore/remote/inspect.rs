@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use node::tiering::remote::{
+use storage::journal::GroupId;
+use tiered_storage::{
     Bucket, Inspection, Inspector, Kind, Manifest, ObjectId, RemoteError, Round, Segment, deletion_marker, topic_prefix,
 };
-use storage::journal::GroupId;
 use uuid::Uuid;
 
 use super::salvage::{Damage, salvage};

@@ -10,11 +10,11 @@ use bytes::Bytes;
 use jiff::Timestamp;
 use node::metadata::decide::says_table;
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, offsets_partition};
-use node::tiering::remote::{Bucket, Manifest, ObjectId, RemoteError};
 use node::{Seed, SeedError, SeedLog};
 use storage::journal::GroupId;
 use storage::leader_epochs::recovery_epoch;
 use storage::record_batch::Marker;
+use tiered_storage::{Bucket, Manifest, ObjectId, RemoteError};
 use uuid::Uuid;
 
 use super::RemoteRestoreError;

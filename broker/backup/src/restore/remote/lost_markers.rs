@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use node::tiering::remote::OpenTransaction;
 use storage::record_batch::{BatchHeader, Marker};
 use storage::txn_index::AbortedSet;
+use tiered_storage::OpenTransaction;
 
 use crate::batches::marker_for;
 

@@ -16,9 +16,9 @@ mod salvage;
 
 use node::metadata::record::Record;
 use node::tiering::owner_records;
-use node::tiering::remote::{Bucket, Keys, Owner, RemoteError, Round, StateId};
 use node::{NewDir, NewDirError, SeedError};
 use serde::Serialize;
+use tiered_storage::{Bucket, Keys, Owner, RemoteError, Round, StateId};
 use uuid::Uuid;
 
 use super::{

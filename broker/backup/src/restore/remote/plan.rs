@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, HashMap};
 use futures_util::{StreamExt, stream};
 use node::metadata::decide::says_table;
 use node::metadata::topic_name::{is_internal_topic, validate_topic_name};
-use node::tiering::remote::{Bucket, Manifest, RemoteError, StateId, topic_prefix};
 use storage::journal::GroupId;
+use tiered_storage::{Bucket, Manifest, RemoteError, StateId, topic_prefix};
 use uuid::Uuid;
 
 use super::inspect::{RemoteLog, RemoteLogs, inspect_topic};
@@ -146,7 +146,7 @@ impl RemotePlan {
         } else if !is_view && !is_internal_topic(&name) && name != REGISTRY_TOPIC {
             self.empty_topics.push(name.clone());
         }
-        if node::config::says_tiered(&topic.settings) && !is_view {
+        if weir_settings::says_tiered(&topic.settings) && !is_view {
             let lacking = (0..count as i32).filter(|partition| !logs.contains_key(partition));
             lacking.for_each(|partition| found.add_note(NO_OBJECTS_NOTE, &format!("{name}-{partition}")));
         }
@@ -235,7 +235,7 @@ impl RemoteTopicInventory {
         // The name is also free if it belongs to a tiered topic without objects: that topic was purged, and the unknown
         // topic has taken its name.
         let is_free = (self.topics.get(&name))
-            .is_none_or(|(known, logs)| node::config::says_tiered(&known.settings) && logs.is_empty());
+            .is_none_or(|(known, logs)| weir_settings::says_tiered(&known.settings) && logs.is_empty());
         let is_valid = validate_topic_name(&name).is_ok() && !is_internal_topic(&name);
         if !is_free || !is_valid || topics.len() > 1 {
             let reason = format!("its name {name:?} is not available");

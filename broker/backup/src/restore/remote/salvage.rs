@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use node::tiering::remote::{
-    BoxFuture, Bucket, Footer, Inspection, Inspector, Kind, Lane, LastBatch, Manifest, ObjectId, RemoteError, Round,
-    Runtime, SegmentBuilder, UploadSlots, Writer, gaps,
-};
 use storage::journal::GroupId;
 use storage::record_batch::{BatchHeader, PREFIX_LEN, prefix, without_records};
 use storage::txn_index::AbortedSet;
+use tiered_storage::{
+    BoxFuture, Bucket, Footer, Inspection, Inspector, Kind, Lane, LastBatch, Manifest, ObjectId, RemoteError, Round,
+    Runtime, SegmentBuilder, UploadSlots, Writer, gaps,
+};
 use uuid::Uuid;
 
 use super::inspect::{RemoteLog, has_later_segments};

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use client::Cluster;
 use client::admin::{ConfigChange, ConfigSource, Resource, ResourceKind, Topic};
 use files::Settings;
-use node::config::topic::synonyms_of;
 use weir_config::properties::topic_property;
+use weir_settings::topic::synonyms_of;
 
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;

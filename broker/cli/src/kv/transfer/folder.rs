@@ -6,9 +6,9 @@ use std::io;
 
 use files::{FieldTypes, FileImport, Format, Read};
 use futures_util::TryStreamExt;
-use objects::Location;
-use objects::object_store::path::Path;
-use objects::object_store::{self, ObjectStoreExt};
+use object_storage::Location;
+use object_storage::object_store::path::Path;
+use object_storage::object_store::{self, ObjectStoreExt};
 use tokio::runtime::Handle;
 
 use super::{file_error, plural, run_blocking, source};
@@ -38,7 +38,7 @@ impl Folder {
             None => {
                 listing = list_objects(location)
                     .await
-                    .map_err(|problem| file_error("read", location, objects::describe(&problem)))?;
+                    .map_err(|problem| file_error("read", location, object_storage::describe(&problem)))?;
                 if listing.is_empty() {
                     return Ok(None);
                 }

@@ -23,7 +23,7 @@ use std::fmt::Display;
 
 use clap::ValueEnum;
 use files::Format;
-use objects::Location;
+use object_storage::Location;
 
 use crate::error::{ToolError, failed};
 pub(super) use crate::output::plural;

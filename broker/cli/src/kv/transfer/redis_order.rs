@@ -2,8 +2,8 @@
 
 use files::{Layout, Row, Rows};
 use model::Values;
-use redis_commands::import_order::Pass;
-use redis_commands::layout::MARK;
+use weir_redis::import_order::Pass;
+use weir_redis::layout::MARK;
 
 pub(super) struct OrderedRows {
     rows: Rows,

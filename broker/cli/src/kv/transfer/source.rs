@@ -6,9 +6,9 @@ use std::io::{self, Read, Write};
 
 use files::FileImport;
 use futures_util::StreamExt;
-use objects::Location;
-use objects::object_store::path::Path;
-use objects::object_store::{self, ObjectStoreExt};
+use object_storage::Location;
+use object_storage::object_store::path::Path;
+use object_storage::object_store::{self, ObjectStoreExt};
 
 use super::file_error;
 use crate::error::{ToolError, failed};
@@ -36,7 +36,7 @@ pub(in crate::kv) async fn open(location: &Location, import: &FileImport) -> Res
 pub(super) async fn download(location: &Location, path: &Path) -> Result<File, String> {
     let read_error = |problem: object_store::Error| match problem {
         object_store::Error::NotFound { .. } => "the object does not exist".to_owned(),
-        problem => objects::describe(&problem),
+        problem => object_storage::describe(&problem),
     };
     let copy_error =
         |problem: io::Error| format!("cannot make a temporary copy: {problem}; set TMPDIR to another directory");

@@ -9,8 +9,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use objects::Location;
-use objects::object_store::{self, ObjectStoreExt, WriteMultipart};
+use object_storage::Location;
+use object_storage::object_store::{self, ObjectStoreExt, WriteMultipart};
 use tempfile::NamedTempFile;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -166,7 +166,7 @@ impl Drop for Upload {
 }
 
 fn store_error(error: object_store::Error) -> io::Error {
-    io::Error::other(objects::describe(&error))
+    io::Error::other(object_storage::describe(&error))
 }
 
 fn parent_dir(path: &Path) -> &Path {

@@ -12,7 +12,7 @@ use node::metadata::image::Image;
 
 use super::deadlines::Deadlines;
 use super::epochs::{FIRST_EPOCH, TargetEpoch, epoch_after};
-use super::timing::Timing;
+use crate::group::Timing;
 use crate::group::group_error::GroupError;
 use crate::group::member_memory::{MemberMemory, MemoryCharge};
 use crate::group::records::{GroupRecordKey, RecordKind};

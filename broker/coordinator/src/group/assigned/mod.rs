@@ -5,7 +5,7 @@
 //! ```
 //!
 //! `group` has a group's members and tracks its changed records, and `exclusive` adds revocation. `epochs` defines the
-//! epochs, `timing` the configurable intervals and `deadlines` the member timeouts. `heartbeat` has the steps common to
+//! epochs, and `deadlines` the member timeouts. `heartbeat` has the steps common to
 //! all heartbeats, and `offsets` validates commits and fetches. The assignment itself is left to each protocol.
 
 pub(super) mod deadlines;
@@ -14,34 +14,9 @@ pub(super) mod exclusive;
 pub(super) mod group;
 pub(super) mod heartbeat;
 pub(super) mod offsets;
-pub(super) mod timing;
 
 #[cfg(test)]
 mod tests;
-
-use std::fmt;
-
-/// The group types with server-side assignment.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Family {
-    /// KIP-848.
-    Consumer,
-    /// KIP-932.
-    Share,
-    /// KIP-1071.
-    Streams,
-}
-
-impl fmt::Display for Family {
-    /// Formats the group type as it appears in property names.
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(match self {
-            Family::Consumer => "consumer",
-            Family::Share => "share",
-            Family::Streams => "streams",
-        })
-    }
-}
 
 /// The state of a group. Only a streams group can be `NotReady`, and a share group is either `Empty` or `Stable`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 use node::metadata::image::{Image, ImageBuilder, ResourceType};
 use node::metadata::record::{ConfigRecord, Record};
 
-use super::Family;
-use super::timing::Timing;
+use crate::group::Family;
+use crate::group::Timing;
 
 const FAMILIES: [Family; 3] = [Family::Consumer, Family::Share, Family::Streams];
 

@@ -6,7 +6,7 @@ use node::metadata::image::Image;
 
 use super::assignors;
 use super::member::Member;
-use crate::group::assigned::Family;
+use crate::group::Family;
 use crate::group::group_entry::Kind;
 use crate::group::group_error::GroupError;
 use crate::group::runtime::str_bytes;

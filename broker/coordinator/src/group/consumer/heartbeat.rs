@@ -13,13 +13,13 @@ use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, To
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use node::metadata::image::Image;
 
-use super::config::ConsumerConfig;
 use super::group::ConsumerGroup;
 use super::member::{CurrentAssignment, Member, OwnedPartitions, Profile};
 use super::rebalance::{self, ProfileChange};
 use super::subscriptions::{NAME_OVERHEAD_BYTES, Subscription};
 use super::{migration, reconcile, regex};
-use crate::group::assigned::Family;
+use crate::group::ConsumerConfig;
+use crate::group::Family;
 use crate::group::assigned::deadlines::DeadlineKind;
 use crate::group::assigned::epochs::{JOINING_EPOCH, LEAVING_EPOCH, STATIC_LEAVE_EPOCH, check_member_epoch};
 use crate::group::assigned::heartbeat::{NO_TIMEOUT, is_blank};

@@ -15,7 +15,6 @@
 
 mod assignors;
 pub(super) mod classic_members;
-mod config;
 mod describe;
 mod group;
 mod heartbeat;
@@ -26,8 +25,6 @@ mod reconcile;
 mod regex;
 mod subscriptions;
 
-pub use assignors::Assignor;
-pub use config::ConsumerConfig;
 pub(super) use group::ConsumerGroup;
 pub use heartbeat::CheckedHeartbeat;
 pub(super) use member::{ClassicProfile, CurrentAssignment, OwnedPartitions, Profile};

@@ -7,7 +7,7 @@ use node::metadata::image::Image;
 use super::group::ConsumerGroup;
 use super::member::{Member, PARTITION_BYTES, Profile};
 use super::{assignors, migration};
-use crate::group::assigned::Family;
+use crate::group::Family;
 use crate::group::group_entry::{Group, Kind};
 use crate::group::group_error::GroupError;
 use crate::group::runtime::Runtime;

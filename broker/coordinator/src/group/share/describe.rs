@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::assignor;
 use super::group::ShareGroup;
 use super::member::Member;
-use crate::group::assigned::Family;
+use crate::group::Family;
 use crate::group::group_entry::Kind;
 use crate::group::group_error::GroupError;
 use crate::group::runtime::str_bytes;

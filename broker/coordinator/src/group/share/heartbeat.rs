@@ -16,7 +16,7 @@ use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatRe
 use super::group::ShareGroup;
 use super::member::{NAME_OVERHEAD_BYTES, Profile};
 use super::{SHARE_GROUP_TYPE, rebalance, state_requests};
-use crate::group::assigned::Family;
+use crate::group::Family;
 use crate::group::assigned::deadlines::DeadlineKind;
 use crate::group::assigned::epochs::{JOINING_EPOCH, LEAVING_EPOCH, check_member_epoch};
 use crate::group::assigned::heartbeat::is_blank;

@@ -16,7 +16,6 @@
 
 mod admin;
 mod assignor;
-mod config;
 mod describe;
 mod group;
 mod heartbeat;
@@ -26,7 +25,6 @@ mod seed;
 mod state_partitions;
 pub(super) mod state_requests;
 
-pub use config::ShareGroupConfig;
 pub(super) use group::ShareGroup;
 pub use heartbeat::CheckedShareHeartbeat;
 pub(super) use member::{CurrentAssignment, Profile};

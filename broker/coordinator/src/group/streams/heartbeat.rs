@@ -19,7 +19,7 @@ use super::member::{CurrentAssignment, Member, Profile, Role, Task, Tasks, offse
 use super::request::CheckedStreamsHeartbeat;
 use super::topology::Topology;
 use super::{STREAMS_GROUP_TYPE, describe, rebalance, reconcile, static_member};
-use crate::group::assigned::Family;
+use crate::group::Family;
 use crate::group::assigned::deadlines::DeadlineKind;
 use crate::group::assigned::epochs::{JOINING_EPOCH, LEAVING_EPOCH, STATIC_LEAVE_EPOCH, check_member_epoch};
 use crate::group::config::MAX_PENDING_APPENDS;

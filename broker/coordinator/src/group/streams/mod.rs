@@ -18,7 +18,6 @@
 //! As in Kafka 4.4 no warm-up tasks are assigned, and there are no regular expressions or changes of a group's topology.
 
 mod assignor;
-mod config;
 mod describe;
 mod group;
 mod heartbeat;
@@ -36,7 +35,6 @@ mod topology_description;
 #[cfg(test)]
 mod tests;
 
-pub use config::StreamsConfig;
 pub(super) use group::StreamsGroup;
 pub(super) use rebalance::{remove_member, resume_deadlines};
 pub use request::CheckedStreamsHeartbeat;

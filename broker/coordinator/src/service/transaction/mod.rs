@@ -31,7 +31,7 @@ pub fn call_coordinator<B: Broker>(
     request: TransactionRequest,
 ) -> impl Future<Output = Result<TransactionResponse, ResponseError>> + use<B> {
     let coordinators = broker.coordinators();
-    let checked = coordinators.settings.transactions.check(id, &request);
+    let checked = crate::transaction::check_request(&coordinators.settings.transactions, id, &request);
     let found = checked.and_then(|()| coordinators.transactions.find(id));
     let submitted = found.and_then(|coordinator| Ok((coordinator.ask(id, request)?, coordinator)));
     let expiry = broker.sleep(LEADERSHIP_CONFIRM_TIMEOUT);

@@ -16,16 +16,16 @@ use kafka_protocol::messages::{
     OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse, TopicName,
 };
 use kafka_protocol::protocol::{Encodable, Request as CodecRequest, StrBytes};
-use node::config::{ConfiguredTopics, metadata_partition};
 use node::{Clock, OpenNode};
 use storage::disk::simulated::SimulatedDisk;
 use weir_coordinator::coordinator::{Coordinator, test_support};
 use weir_network::connection::{Outcome, Request, Service};
+use weir_settings::{ConfiguredTopics, metadata_partition};
 use weir_wire::Part;
 
 use crate::api::test_node::{NODE_ID, config, decode, register, request};
 use crate::api::{Api, Context};
-use crate::settings::{LiveConfig, Observers};
+use crate::live_config::{LiveConfig, Observers};
 
 pub(super) const GROUP: &str = "orders";
 pub(super) const TOPIC: &str = "t";

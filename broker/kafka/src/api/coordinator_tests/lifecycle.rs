@@ -17,7 +17,7 @@ use weir_metrics::{Collector, Limit, TextWriter};
 
 use super::harness::{GROUP, Harness, TOPIC, commit_request, group_id, join_request, text};
 use crate::api::test_node::TestNode;
-use crate::settings::Observers;
+use crate::live_config::Observers;
 
 const POWER_CUT: CrashOptions = CrashOptions {
     data: Keep::Nothing,

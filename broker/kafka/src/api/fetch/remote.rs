@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::task::{Wake, Waker};
 use std::time::Duration;
 
-use node::tiering::remote::Batches;
 use storage::record_batch::BatchHeader;
+use tiered_storage::Batches;
 use tokio::sync::Notify;
 use weir_wire::Part;
 use weir_wire::fetch_response::{AbortedTransaction, FetchPartition};

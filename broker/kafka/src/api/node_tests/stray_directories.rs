@@ -7,10 +7,10 @@ use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest};
 use storage::disk::simulated::{Fault, SimulatedDisk};
 use storage::disk::{Disk, read_file, replace_file, write_all_at};
+use weir_settings::{ConfiguredTopics, metadata_partition};
 
 use super::append;
 use crate::api::test_node::{NODE_ID, TestNode, config, name};
-use node::config::{ConfiguredTopics, metadata_partition};
 use node::{OpenNode, StartError, SystemClock};
 
 const DATA: &str = "/data";

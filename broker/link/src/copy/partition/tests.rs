@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use node::config::{ConfiguredTopics, NodeConfig, Settings, metadata_partition};
 use node::metadata::Decision;
 use node::metadata::image::{Partition, ResourceType};
 use node::metadata::record::{Record, TopicRecord};
@@ -10,6 +9,7 @@ use node::{NodeThreads, OpenNode, SystemClock};
 use storage::disk::SimulatedDisk;
 use storage::record_batch::Marker;
 use uuid::Uuid;
+use weir_settings::{ConfiguredTopics, NodeConfig, Settings, metadata_partition};
 
 use super::*;
 use crate::tests::source::{at_offset, records};

@@ -41,8 +41,10 @@ impl Cluster {
 
     /// The current `weir.rebalance.*` settings.
     pub fn rebalance_settings(&self) -> Settings {
-        let config = self.live_config();
-        config.map_or_else(Settings::default, |config| Settings::new(config.settings()))
+        match self.live_config() {
+            Some(config) => weir_settings::rebalance_settings(config.settings()),
+            None => weir_settings::rebalance_settings(&weir_settings::Settings::default()),
+        }
     }
 
     /// Plans a rebalance without starting it. This blocks, and needs level 2 of `weir.version`.

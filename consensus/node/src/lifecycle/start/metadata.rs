@@ -7,11 +7,11 @@ use storage::disk::Disk;
 use storage::journal::Journal;
 use storage::leader_epochs::recovery_epoch;
 use storage::log::StopKind;
+use weir_settings::metadata_partition;
 
 use super::{StartError, stop_kind};
 use crate::base::clock::SystemClock;
 use crate::base::metadata_lease::MetadataLease;
-use crate::config::metadata_partition;
 use crate::data_dir::Meta;
 use crate::node::metadata_log::MetadataReplicaResources;
 use crate::store::context::NodeContext;

@@ -17,18 +17,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use consensus::{FOUNDER, RemoteState, TERMS_SKIPPED, member_of, sole_voter};
-use remote::Pointer;
 use storage::disk::Disk;
 use storage::journal::{EpochStart, GroupId, GroupState, HardState, JournalError, Record as JournalRecord};
 use storage::leader_epochs::LeaderEpochs;
 use storage::log::{IncomingError, IncomingLog, LOG, LogFiles, install_dir};
 use storage::producer_state::ProducerStates;
 use storage::record_batch::{BatchHeader, PREFIX_LEN, prefix};
+use tiered_storage::Pointer;
 use uuid::Uuid;
+use weir_settings::{PartitionSettings, TopicSettings, metadata_partition};
 
 use super::{OpenNode, StartError};
 use crate::base::clock::SystemClock;
-use crate::config::{PartitionSettings, TopicSettings, metadata_partition};
 use crate::data_dir::{FORMAT_WITH_TRANSACTIONS, format_of_level, mark_joining};
 use crate::metadata::Decision;
 use crate::metadata::decide::seeding::{self, SeedLayout};

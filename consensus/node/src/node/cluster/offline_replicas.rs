@@ -7,8 +7,8 @@ use consensus::LogProgress;
 use parking_lot::Mutex;
 use storage::journal::GroupId;
 
+use crate::metadata::fault::FaultKind;
 use crate::node::Node;
-use crate::store::fault::FaultKind;
 use crate::transport::{OfflineReplica, OutboundFrame};
 
 /// A group that has been leaderless this long is not merely holding an election.

@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use consensus::{Offer, RemoteState, Replica, node_of};
 use parking_lot::{Condvar, Mutex};
-use remote::Pointer;
 use storage::disk::read_exact_at;
 use storage::journal::{CleanedSegment, GroupId};
 use storage::log::{Beginning, IncomingError, IncomingLog, LogError, Outline, install_dir};
 use storage::planted::Bug;
+use tiered_storage::Pointer;
 
 use crate::base::log;
 use crate::node::Node;

@@ -6,8 +6,8 @@ mod snapshot;
 mod trim;
 
 use parking_lot::Mutex;
+use weir_settings::SnapshotSettings;
 
-use crate::config::SnapshotSettings;
 use crate::node::Node;
 pub(crate) use replica::MetadataReplicaResources;
 use snapshot::SnapshotWriter;

@@ -9,9 +9,9 @@ use parking_lot::Mutex;
 use storage::journal::{CleanedSegment, GroupId};
 use storage::log::{LogError, LogFiles, StopKind};
 use uuid::Uuid;
+use weir_settings::PartitionSettings;
 
 use crate::base::{METADATA_TOPIC, METADATA_TOPIC_ID, log};
-use crate::config::PartitionSettings;
 use crate::data_dir::{FORMAT_WITH_LEVEL_2, Meta};
 use crate::node::Node;
 use crate::reconciler::ApplyMetadata;

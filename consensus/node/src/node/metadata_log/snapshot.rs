@@ -6,9 +6,9 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use weir_settings::SnapshotSettings;
 
 use crate::base::log;
-use crate::config::SnapshotSettings;
 use crate::metadata::features::has_level_2;
 use crate::metadata::record::SnapshotPart;
 use crate::metadata::snapshot;

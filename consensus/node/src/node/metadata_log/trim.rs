@@ -10,9 +10,9 @@
 
 use storage::log::{HeaderWalk, Segment, Step};
 use storage::planted::Defect;
+use weir_settings::SnapshotSettings;
 
 use crate::base::log;
-use crate::config::SnapshotSettings;
 use crate::data_dir::FORMAT_WITH_LEVEL_2;
 use crate::metadata::features::{has_level_2, weir_version};
 use crate::metadata::image::Image;

@@ -1,9 +1,9 @@
 //! The leader applies `retention.*` to a tiered log by committing a log start offset, as DeleteRecords does. The next manifest omits
 //! what lies below, and each replica removes its own segments.
 
-use remote::{Extent, Pointer, Retention};
 use storage::log::LogError;
 use storage::planted::Defect;
+use tiered_storage::{Extent, Pointer, Retention};
 
 use super::leader::Task;
 use super::{LOG_TARGET, TaskError};

@@ -9,15 +9,17 @@ use std::sync::Arc;
 
 use consensus::{AppendError, Replica};
 use parking_lot::Mutex;
-use remote::{Compaction, CompactionOptions, Garbage, Kind, Manifest, Pointer, Reader, RemoteError, Round, Writer};
 use storage::planted::Defect;
+use tiered_storage::{
+    Compaction, CompactionOptions, Garbage, Kind, Manifest, Pointer, Reader, RemoteError, Round, UploadableRange,
+    Writer,
+};
 use tokio::sync::OwnedSemaphorePermit;
+use weir_settings::RemoteRules;
 
 use super::status::UploadProgress;
-use super::upload::UploadableRange;
 use super::{LOG_TARGET, POLL_INTERVAL_MS, TaskError, Tiering, leader_epoch_of, owner_of};
 use crate::base::log;
-use crate::config::RemoteRules;
 use crate::node::Node;
 use crate::store::flush::Urgency;
 use crate::store::partition::Partition;

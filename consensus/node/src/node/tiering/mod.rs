@@ -18,7 +18,7 @@ mod repair_store;
 mod saved_state;
 mod settings;
 mod status;
-mod upload;
+mod upload_schedule;
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -27,10 +27,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
-use remote::{Bucket, Keys, Lane, Owner, Reader, RemoteError, Runtime, Store, UploadSlots};
 use storage::journal::GroupId;
 use storage::log::LogError;
 use storage::planted::Defect;
+use tiered_storage::{Bucket, Keys, Lane, Owner, Reader, RemoteError, Runtime, Store, UploadSlots};
 use tokio::sync::Semaphore;
 
 use crate::base::log;

@@ -6,14 +6,14 @@
 use std::sync::Arc;
 
 use consensus::AppendError;
-use remote::{Lane, Owner, RemoteError};
+use tiered_storage::{Lane, Owner, RemoteError};
 use uuid::Uuid;
+use weir_settings::says_tiered;
 
 use super::purge::PurgeSchedule;
 use super::{LOG_TARGET, POLL_INTERVAL_MS, TaskError, Tiering};
 use crate::MetadataError;
 use crate::base::log;
-use crate::config::says_tiered;
 use crate::metadata::Decision;
 use crate::metadata::image::{Image, ResourceType};
 use crate::metadata::record::Record;

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use remote::{CompactionOptions, Pointer};
+use tiered_storage::{CompactionOptions, Pointer};
 
 use super::RemoteStatus;
 use crate::base::watchdog::{Pending, Work};

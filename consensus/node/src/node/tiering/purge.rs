@@ -3,8 +3,8 @@
 //! Invariant: only topic ids that the metadata records as deleted are purged. An unknown id is reported: it may be another cluster's,
 //! or the metadata may have been rolled back.
 
-use remote::{deletion_marker, topic_prefix};
 use storage::planted::Defect;
+use tiered_storage::{deletion_marker, topic_prefix};
 use uuid::Uuid;
 
 use super::{LOG_TARGET, TaskError, Tiering};

@@ -5,9 +5,9 @@
 
 use std::task::{Poll, Waker};
 
-use remote::{Batches, ReadRequest, RemoteError};
 use storage::log::{Fetched, LogError, LogPosition, TimestampedOffset};
 use storage::planted::Defect;
+use tiered_storage::{Batches, ReadRequest, RemoteError};
 
 use crate::node::Node;
 use crate::store::partition::{Isolation, Partition};

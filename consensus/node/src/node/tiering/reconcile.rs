@@ -4,9 +4,9 @@
 //! pointer may name deleted objects. It holds only committed records, so if this log has its last batch, the leader commits a copy of
 //! it. Otherwise the store is ahead, and nothing may be uploaded or deleted.
 
-use remote::{Garbage, Kind, Manifest, ObjectId, Pointer, Reader};
 use storage::log::{LogError, LogReader};
 use storage::record_batch::BatchHeader;
+use tiered_storage::{Garbage, Kind, Manifest, ObjectId, Pointer, Reader};
 
 use super::leader::Task;
 use super::{LOG_TARGET, TaskError};

@@ -8,12 +8,12 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use consensus::{RemoteState, TERMS_SKIPPED};
-use remote::{Bucket, Footer, Kind, Lane, Manifest, ObjectId, Pointer, RemoteError, Round, Segment};
 use storage::journal::{EpochStart, GroupId};
 use storage::log::{IncomingError, IncomingLog, LogError, LogReader, install_dir};
 use storage::planted::Defect;
 use storage::producer_state::ProducerStates;
 use storage::record_batch::{BatchHeader, Marker, PREFIX_LEN, prefix};
+use tiered_storage::{Bucket, Footer, Kind, Lane, Manifest, ObjectId, Pointer, RemoteError, Round, Segment};
 
 use super::reconcile::find_log_mismatch;
 use super::{TaskError, Tiering};

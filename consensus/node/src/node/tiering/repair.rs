@@ -6,17 +6,16 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use remote::{
-    Garbage, Inspector, Kind, LastBatch, Manifest, ObjectId, OpenTransaction, Pointer, Reader, RemoteError, Segment,
-    Writer, gaps,
-};
 use storage::journal::GroupId;
 use storage::leader_epochs::LeaderEpochs;
+use tiered_storage::{
+    Garbage, Inspector, Kind, LastBatch, Manifest, ObjectId, OpenTransaction, Pointer, Reader, RemoteError, Segment,
+    UploadableRange, Writer, gaps,
+};
 
 use super::leader::Task;
 use super::reconcile::find_log_mismatch;
 use super::recovery::first_marker_per_producer;
-use super::upload::UploadableRange;
 use super::{LOG_TARGET, TaskError};
 use crate::base::log;
 use crate::metadata::remote_repair::{Options, Report};

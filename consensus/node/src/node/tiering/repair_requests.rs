@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use remote::Lane;
 use storage::journal::GroupId;
+use tiered_storage::Lane;
 
 use super::{TaskError, Tiering, not_configured};
 use crate::metadata::remote_repair::{Options, Reply, Report, Request};

@@ -3,9 +3,9 @@
 //! Recovered metadata may have older topic settings, such as a shorter retention. So the metadata records its own leader epoch, which a
 //! recovery makes jump. From then on no setting deletes remote records, until an operator has confirmed the settings.
 
-use remote::RemoteError;
 use storage::journal::GroupId;
 use storage::leader_epochs::{FIRST_RECOVERY_EPOCH, RECOVERY_GAP};
+use tiered_storage::RemoteError;
 
 use super::ownership::STATE_SECTION;
 use super::{LOG_TARGET, TaskError, Tiering, owner_of, owner_records};

@@ -1,6 +1,6 @@
 //! Support for saving the cluster's state in the remote store. The broker saves it, because that needs a Kafka client.
 
-use remote::{Bucket, RemoteError};
+use tiered_storage::{Bucket, RemoteError};
 
 use super::not_configured;
 use crate::metadata::decide::seeding::{awaited_brokers, has_wanted_replicas};

@@ -1,6 +1,6 @@
 //! The limits and intervals of a node's tiered storage.
 
-use remote::{ReaderSettings, Writer};
+use tiered_storage::{ReaderSettings, Writer};
 
 /// How a node uses its remote store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use remote::{Bucket, ObjectId, Pointer, RemoteError};
+use tiered_storage::{Bucket, ObjectId, Pointer, RemoteError};
 use uuid::Uuid;
 
 use super::{LOG_TARGET, Tiering, not_configured};
@@ -146,7 +146,7 @@ impl Node {
         let controller = tiering.controller.lock();
         Some(StoreStatus {
             bucket: tiering.bucket.clone(),
-            cached_bytes: tiering.reader.get().map_or(0, remote::Reader::cached_bytes),
+            cached_bytes: tiering.reader.get().map_or(0, tiered_storage::Reader::cached_bytes),
             error: controller.error.clone().or_else(|| controller.saving_error.clone()),
             unknown_topics: controller.purges.unknown.clone(),
         })

@@ -1,15 +1,7 @@
 //! Isolation levels: the offset up to which a reader sees records.
 
 use storage::log::{LogPosition, LogReader, Watermarks};
-
-/// A consumer's `isolation.level`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Isolation {
-    /// Reads up to the high watermark.
-    Uncommitted,
-    /// Reads up to the last stable offset.
-    Committed,
-}
+use weir_settings::Isolation;
 
 /// A consistent snapshot of a log's read limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

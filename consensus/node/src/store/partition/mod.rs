@@ -38,9 +38,9 @@ use storage::log::LogReader;
 use storage::planted::Bug;
 use storage::producer_state::ProducerStates;
 use storage::record_batch::ProducedBatch;
+use weir_settings::{PartitionSettings, RemoteRules};
 
 use crate::base::log;
-use crate::config::{PartitionSettings, RemoteRules};
 use crate::store::dirs::LogDir;
 use crate::store::flush::{FlushCounters, FlushQueue};
 use crate::store::subscribers::{Follower, SharedOption};
@@ -50,7 +50,7 @@ use waiters::Waiters;
 
 pub use commit::Commit;
 pub use in_sync::SeenFollower;
-pub use isolation::{Isolation, Visible};
+pub use isolation::Visible;
 pub use topics::{LocalTopic, TopicMap, Topics};
 pub use waiters::Committed;
 

@@ -10,12 +10,12 @@ use storage::journal::{GroupId, GroupState, Journal};
 use storage::log::{LogError, LogFiles, PARTITION_METADATA, Recovered, Recovery, StopKind};
 use storage::planted::Bug;
 use uuid::Uuid;
+use weir_settings::{PartitionSettings, RemoteRules};
 
 use super::remote_recovery::RemoteRecoveries;
 use super::traffic::Traffic;
 use super::{Partition, finish_install};
 use crate::base::{METADATA_TOPIC_ID, log, topic_id};
-use crate::config::{PartitionSettings, RemoteRules};
 use crate::data_dir::partition_dir;
 use crate::metadata::image::UncleanRecovery;
 use crate::metadata::record::SnapshotPart;

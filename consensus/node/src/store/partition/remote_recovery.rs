@@ -13,11 +13,11 @@ use storage::journal::{CleanedSegment, EpochStart, GroupId, GroupState};
 use storage::log::{LogReader, StopKind};
 use storage::planted::Defect;
 use storage::record_batch::Marker;
+use weir_settings::RemoteRules;
 
 use super::finish_install;
 use super::open::OpenPartition;
 use crate::base::log;
-use crate::config::RemoteRules;
 use crate::data_dir::partition_dir::keep_as_stray;
 use crate::store::dirs::LogDir;
 use crate::transport::Manifest;

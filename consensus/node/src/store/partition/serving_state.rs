@@ -7,8 +7,8 @@ use storage::disk::NoSpace;
 use storage::log::{Corruption, LogError, LogPosition};
 
 use super::Partition;
+use crate::metadata::fault::{FaultKind, PartitionFault};
 use crate::store::dirs::NOT_RESPONDING;
-use crate::store::fault::{FaultKind, PartitionFault};
 
 impl Partition {
     /// The reason if the partition is out of service. `None` if it is in service, or only stalled on its disk.

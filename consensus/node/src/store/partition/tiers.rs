@@ -6,12 +6,12 @@
 use std::num::NonZeroU32;
 
 use consensus::RemoteState;
-use remote::Pointer;
 use storage::log::LocalRetention;
 use storage::planted::Defect;
+use tiered_storage::Pointer;
+use weir_settings::RemoteRules;
 
 use super::Partition;
-use crate::config::RemoteRules;
 
 /// The byte after an encoded pointer that makes it a [hold](Partition::remote_hold). Such a pointer compares greater
 /// than the plain one and less than that of any later round.

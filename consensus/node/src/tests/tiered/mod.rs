@@ -13,13 +13,13 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use bytes::Bytes;
-use remote::simulated::{SimulatedRuntime, SimulatedStore, ready};
-use remote::{Bucket, Footer, Inspection, Inspector, Runtime};
 use storage::compression::Codec;
 use storage::disk::Disk;
 use storage::disk::simulated::SimulatedDisk;
 use storage::journal::GroupId;
 use storage::record_batch::{Admitted, BatchBuilder, BatchHeader, Marker, ProducedBatch, Records};
+use tiered_storage::simulated::{SimulatedRuntime, SimulatedStore, ready};
+use tiered_storage::{Bucket, Footer, Inspection, Inspector, Runtime};
 use uuid::Uuid;
 
 use crate::fixture::{NODE_ID, TestNode, cluster_disk};

@@ -1,9 +1,9 @@
 //! Unclean recovery of a tiered partition, and of the metadata.
 
 use consensus::{FOUNDER, member_of};
-use remote::simulated::SimulatedStore;
 use storage::leader_epochs::FIRST_RECOVERY_EPOCH;
 use storage::planted::Defect;
+use tiered_storage::simulated::SimulatedStore;
 
 use super::*;
 use crate::RecoverMetadata;

@@ -1,6 +1,6 @@
 //! The leader's repair of a remote log.
 
-use remote::Manifest;
+use tiered_storage::Manifest;
 
 use super::*;
 use crate::metadata::remote_repair::{Options, Reply, Report, Request};
@@ -163,7 +163,7 @@ fn repair_does_not_claim_store_with_only_uncommitted_objects() {
     let mut id = fixture.partition().remote_pointer().unwrap().manifest;
     fixture.remove_objects("");
     id.round.counter += 1;
-    for kind in [remote::Kind::Segment, remote::Kind::Manifest] {
+    for kind in [tiered_storage::Kind::Segment, tiered_storage::Kind::Manifest] {
         id.kind = kind;
         fixture.store.set_object(&id.name(GROUP), Some(Bytes::new()));
     }
@@ -177,9 +177,9 @@ fn verify_ignores_missing_objects_that_a_newer_manifest_dropped() {
     let old = fixture.inspect().manifest.unwrap().id;
     fixture.remove_objects(&segment_at(1));
     let bucket = Bucket::new(Arc::new(fixture.store.direct()));
-    let verify = |ids: [remote::ObjectId; 2]| {
+    let verify = |ids: [tiered_storage::ObjectId; 2]| {
         let ids = std::cell::RefCell::new(ids.into_iter());
-        let current = async || Ok::<_, remote::RemoteError>(ids.borrow_mut().next());
+        let current = async || Ok::<_, tiered_storage::RemoteError>(ids.borrow_mut().next());
         ready(Inspector::new(&bucket, GROUP, false).verify(current))
             .unwrap()
             .faults

@@ -12,8 +12,8 @@ use std::task::{Context, Waker};
 
 use apache_avro::types::Value;
 use futures_util::FutureExt;
-use objects::object_store::ObjectStore;
-use objects::object_store::memory::InMemory;
+use object_storage::object_store::ObjectStore;
+use object_storage::object_store::memory::InMemory;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 

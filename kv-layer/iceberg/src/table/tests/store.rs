@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use futures_util::stream::BoxStream;
-use objects::object_store::memory::InMemory;
-use objects::object_store::path::Path;
-use objects::object_store::{
+use object_storage::object_store::memory::InMemory;
+use object_storage::object_store::path::Path;
+use object_storage::object_store::{
     CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, PutMultipartOptions,
     PutOptions, PutPayload, PutResult, Result,
 };

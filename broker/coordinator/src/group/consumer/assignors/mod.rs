@@ -13,19 +13,10 @@ use std::sync::Arc;
 
 use node::metadata::image::Image;
 use uuid::Uuid;
+use weir_settings::coordinators::{Assignor, ConsumerConfig};
 
-use super::config::ConsumerConfig;
 use super::group::ConsumerGroup;
 use crate::group::topics::TopicPartition;
-
-/// A server-side partition assignor.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Assignor {
-    /// Balances partition counts, and keeps existing assignments as far as the balance allows.
-    Uniform,
-    /// Splits each topic into ranges, so that a member gets the same partitions of co-partitioned topics.
-    Range,
-}
 
 /// The input of an assignor.
 #[derive(Debug, Default)]
@@ -50,39 +41,20 @@ struct MemberSpec<'a> {
 /// An index into [`GroupSpec::topics`], and a partition index.
 type IndexedPartition = (usize, usize);
 
-impl Assignor {
-    /// Looks up an assignor by its short name or its Kafka class name.
-    pub fn named(name: &str) -> Option<Self> {
-        match name {
-            "uniform" | "org.apache.kafka.coordinator.group.assignor.UniformAssignor" => Some(Self::Uniform),
-            "range" | "org.apache.kafka.coordinator.group.assignor.RangeAssignor" => Some(Self::Range),
-            _ => None,
-        }
-    }
-
-    /// The name that members send in `server_assignor`.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Uniform => "uniform",
-            Self::Range => "range",
-        }
-    }
-
-    /// Returns each member's target assignment, sorted.
-    fn assign(self, spec: &GroupSpec<'_>) -> Vec<Vec<TopicPartition>> {
-        let assignments = match self {
-            Self::Uniform => uniform::assign(spec),
-            Self::Range => range::assign(spec),
-        };
-        let target = |mut share: Vec<IndexedPartition>| {
-            share.sort_unstable();
-            let slots = share.into_iter();
-            slots
-                .map(|(topic, partition)| (spec.topics[topic].0, partition as i32))
-                .collect()
-        };
-        assignments.into_iter().map(target).collect()
-    }
+/// Returns each member's target assignment, sorted.
+fn run_assignor(assignor: Assignor, spec: &GroupSpec<'_>) -> Vec<Vec<TopicPartition>> {
+    let assignments = match assignor {
+        Assignor::Uniform => uniform::assign(spec),
+        Assignor::Range => range::assign(spec),
+    };
+    let target = |mut share: Vec<IndexedPartition>| {
+        share.sort_unstable();
+        let slots = share.into_iter();
+        slots
+            .map(|(topic, partition)| (spec.topics[topic].0, partition as i32))
+            .collect()
+    };
+    assignments.into_iter().map(target).collect()
 }
 
 /// Returns the assignor that most members request. Ties go to the first in `group.consumer.assignors`.
@@ -126,7 +98,7 @@ pub(super) fn changed_targets(
             target: &member.target,
         });
     }
-    let targets = group.members().zip(assignor.assign(&spec));
+    let targets = group.members().zip(run_assignor(assignor, &spec));
     let changed = targets.filter(|(member, target)| member.target != *target);
     changed
         .map(|(member, target)| (Arc::clone(&member.id), target))

@@ -26,7 +26,7 @@ fn assign(assignor: Assignor, counts: &[usize], subscriptions: &[BTreeSet<usize>
         subscriptions: subscriptions.iter().map(indexes).collect(),
         members: (0..subscriptions.len()).map(candidate).collect(),
     };
-    let targets = assignor.assign(&spec);
+    let targets = run_assignor(assignor, &spec);
     let mut assigned = targets.concat();
     assigned.sort_unstable();
     let all = spec

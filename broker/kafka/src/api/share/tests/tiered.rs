@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use bytes::Bytes;
-use node::tiering::remote::{BoxFuture, Lane, Listed, Reply, Runtime, Store, StoreError};
 use node::tiering::{RemoteSettings, RemoteStorage};
 use parking_lot::Mutex;
 use storage::compression::Codec;
 use storage::record_batch::{Admitted, BatchBuilder, BatchHeader, Marker};
+use tiered_storage::{BoxFuture, Lane, Listed, Reply, Runtime, Store, StoreError};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
