@@ -14,8 +14,8 @@ NOT_PRODUCT = ("tests", "bench", "compat-tests")
 
 # The crates that make up the broker, and which of them each may depend on, directly or not. Any other product crate may depend on
 # none of them, except as listed in LIBRARIES.
-BASE = {"weir-wire", "weir-metrics", "weir-coordinator", "weir-config"}
-SERVER = {"weir-network", "weir-registry", "weir-kafka", "weir-gateways", "weir-view-runtime"}
+BASE = {"weir-wire", "weir-metrics", "weir-config"}
+SERVER = {"weir-coordinator", "weir-network", "weir-registry", "weir-kafka", "weir-gateways", "weir-view-runtime"}
 BROKER_CRATES: dict[str, set[str]] = {
     "weir-wire": set(),
     "weir-metrics": {"weir-wire"},
@@ -23,11 +23,11 @@ BROKER_CRATES: dict[str, set[str]] = {
     "weir-config": set(),
     "weir-network": BASE,
     "weir-registry": BASE | {"weir-network"},
-    "weir-kafka": BASE | {"weir-network", "weir-registry"},
-    "weir-view-runtime": BASE | {"weir-network", "weir-registry", "weir-kafka"},
+    "weir-kafka": BASE | {"weir-coordinator", "weir-network", "weir-registry"},
+    "weir-view-runtime": BASE | {"weir-coordinator", "weir-network", "weir-registry", "weir-kafka"},
     "weir-health": set(),
     "weir-gateways": BASE | {"weir-network", "weir-registry", "weir-health"},
-    "weir-cli": BASE | {"weir-health"},
+    "weir-cli": BASE | {"weir-coordinator", "weir-health"},
     "weir-broker": BASE | SERVER | {"weir-health", "weir-cli"},
 }
 LIBRARIES = {"weir-backup": {"weir-wire", "weir-metrics", "weir-coordinator"}}
