@@ -84,7 +84,8 @@ def sheets() -> str:
     text = "Nr;Name;Zip;Price\r\n1;Zoë;01234;1,5\r\n2;\"Bo; jr\";99999;\r\n"
     expected = {"1": {"Nr": 1, "Name": "Zoë", "Zip": "01234", "Price": 1.5}, "2": {"Nr": 2, "Name": "Bo; jr", "Zip": "99999"}}
     for encoding in ("utf-8-sig", "utf-16", "cp1252"):
-        call("kv", "import", f"sheet-{encoding}", "-", "--key", "nr", given=text.encode(encoding))
+        named = ["--encoding", encoding] if encoding == "cp1252" else []
+        call("kv", "import", f"sheet-{encoding}", "-", "--key", "nr", *named, given=text.encode(encoding))
         same(rows(f"sheet-{encoding}"), expected)
     table = "sheet-cp1252"
     has(said("kv", "import", table, "-", "--key", "Nr", given=text + "3;c;1;1\r\n4;d\r\n", status=1), "line 5", "nothing was written")

@@ -3,6 +3,7 @@
 use std::io::{self, BufWriter, Write};
 
 use clap::{Args, ValueEnum};
+use model::text_encoding::TextReader;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -60,7 +61,7 @@ struct Column {
 
 pub(super) fn run(args: &SqlArgs) -> Result<(), ToolError> {
     let query = match args.query.as_str() {
-        "-" => io::read_to_string(io::stdin()),
+        "-" => io::read_to_string(TextReader::new(io::stdin())),
         query => Ok(query.to_owned()),
     };
     let query = query.map_err(|problem| failed!("cannot read the query: {problem}"))?;

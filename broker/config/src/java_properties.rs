@@ -2,12 +2,12 @@
 //!
 //! Invariant: no input causes a panic. A duplicate key yields two entries, and the later entry wins.
 //!
-//! Deviation from Java, which always reads ISO 8859-1: UTF-8 and UTF-16 are detected and a byte-order mark is stripped.
-//! Only lines with invalid UTF-8 are read as ISO 8859-1.
+//! Deviation from Java, which always reads ISO 8859-1: the file is UTF-8 unless it has a byte-order mark. Other bytes are accepted in
+//! comments only. Java writes them nowhere else, because it escapes keys and values.
 
 use thiserror::Error;
 
-use model::text_encoding::{Beginning, Encoding, Utf16Decoder};
+use model::text_encoding::decode_lossy;
 
 /// One `key=value`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,6 +30,7 @@ pub struct BadSyntax {
 }
 
 const BAD_ESCAPE: &str = "\\u must be followed by four hexadecimal digits; write \\\\u for a literal backslash";
+const NOT_UTF_8: &str = "invalid UTF-8: save the file as UTF-8, or write the character as \\uXXXX";
 const BINARY: &str = "not a text file: expected a properties file in UTF-8";
 
 /// Parses all entries in order, or returns the first syntax error.
@@ -39,7 +40,7 @@ pub fn parse(bytes: &[u8]) -> Result<Vec<Entry>, BadSyntax> {
 
 /// Parses all entries in order, continuing after syntax errors.
 pub fn entries(bytes: &[u8]) -> Vec<Result<Entry, BadSyntax>> {
-    let text = decode(bytes);
+    let text = decode_lossy(bytes);
     if let Some(at) = text.find('\0') {
         let line = text[..at].matches('\n').count() + 1;
         return vec![Err(BadSyntax { line, problem: BINARY })];
@@ -63,22 +64,6 @@ pub fn entries(bytes: &[u8]) -> Vec<Result<Entry, BadSyntax>> {
     entries
 }
 
-fn decode(bytes: &[u8]) -> String {
-    let Beginning { encoding, mark } = Beginning::of(bytes);
-    let bytes = &bytes[mark..];
-    if encoding != Encoding::Plain {
-        let mut decoder = Utf16Decoder::new(encoding);
-        return decoder.decode(bytes) + decoder.finish();
-    }
-    // Decode each line separately, so that invalid UTF-8 in a comment does not affect any value.
-    let line = |line: &[u8]| match std::str::from_utf8(line) {
-        Ok(text) => text.to_owned(),
-        Err(_) => line.iter().map(|byte| char::from(*byte)).collect(),
-    };
-    let lines: Vec<String> = bytes.split(|byte| *byte == b'\n').map(line).collect();
-    lines.join("\n")
-}
-
 fn is_space(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\u{c}')
 }
@@ -89,6 +74,10 @@ fn ends_with_continuation(line: &str) -> bool {
 }
 
 fn parse_entry(line: usize, logical: &str) -> Result<Entry, BadSyntax> {
+    if logical.contains(char::REPLACEMENT_CHARACTER) {
+        let problem = NOT_UTF_8;
+        return Err(BadSyntax { line, problem });
+    }
     let key_end = find_key_end(logical);
     let (key, rest) = logical.split_at(key_end);
     let rest = rest.trim_start_matches(is_space);

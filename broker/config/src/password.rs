@@ -25,8 +25,10 @@ pub fn of_file(path: &Path) -> Result<Zeroizing<String>, PasswordError> {
 
 /// Reads `source` to its end as a password.
 pub fn read(source: impl Read) -> Result<Zeroizing<String>, PasswordError> {
-    let mut text = Zeroizing::new(String::new());
-    source.take(2 * MAX_BYTES).read_to_string(&mut text)?;
+    let mut bytes = Zeroizing::new(Vec::new());
+    // UTF-16 takes two bytes for one.
+    source.take(4 * MAX_BYTES).read_to_end(&mut bytes)?;
+    let text = Zeroizing::new(model::text_encoding::decode(&bytes)?.into_owned());
     let line = text.trim_end_matches(['\r', '\n']);
     if line.is_empty() || line.len() as u64 > MAX_BYTES || line.contains(['\r', '\n', '\0']) {
         return Err(PasswordError::NoPassword);

@@ -14,7 +14,6 @@ macro_rules! bail {
     };
 }
 
-mod charset;
 pub mod columns;
 mod csv;
 mod dedup;
@@ -37,7 +36,6 @@ pub mod snapshots;
 pub mod split;
 mod spool;
 mod table_metadata;
-pub mod text_encoding;
 mod text_file;
 
 #[cfg(test)]
@@ -45,7 +43,6 @@ mod tests;
 
 use std::io::Write;
 
-pub use charset::Charset;
 pub use csv::{Decimal, Totals, needs_guard};
 pub use details::{Base64, Details, Header, is_exempt_from_ttl};
 pub use error::{At, Error, Result, listed, quoted};

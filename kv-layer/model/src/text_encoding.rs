@@ -1,192 +1,194 @@
-//! Reads text files that have a byte-order mark (BOM) or are in UTF-16, as saved by Notepad and PowerShell.
+//! Converts text files to UTF-8. A byte-order mark (BOM), as Notepad and PowerShell write it, selects the encoding and is removed.
+//!
+//! Invariant: an encoding is never guessed.
 
-use std::io::{self, Read};
+use std::borrow::Cow;
+use std::io::{self, Cursor, Read};
+use std::str::FromStr;
 
-/// Read size for UTF-16 input.
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
+
 const CHUNK_BYTES: usize = 16 << 10;
+const SAVE_ADVICE: &str = "save it as UTF-8";
+const FLAG_ADVICE: &str = "name the file's encoding with --encoding, such as windows-1252";
+/// Names that Python and Windows use, but the Encoding Standard does not list.
+const ALIASES: [(&str, &str); 8] = [
+    ("cp932", "shift_jis"),
+    ("cp936", "gbk"),
+    ("cp949", "euc-kr"),
+    ("cp950", "big5"),
+    ("latin-1", "latin1"),
+    ("utf-8-sig", "utf-8"),
+    ("utf-16-be", "utf-16be"),
+    ("utf-16-le", "utf-16le"),
+];
 
-/// The character encoding of a text file.
+/// A character encoding of the WHATWG Encoding Standard, parsed from any of its labels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Encoding {
-    /// UTF-8 or another ASCII-compatible encoding, which needs no conversion.
-    Plain,
-    /// Little-endian UTF-16.
-    Utf16Le,
-    /// Big-endian UTF-16.
-    Utf16Be,
-}
+pub struct Charset(pub &'static Encoding);
 
-/// The encoding and BOM detected at the start of a file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Beginning {
-    /// Without a BOM, UTF-16 is detected only if the first two characters are ASCII.
-    pub encoding: Encoding,
-    /// Length of the BOM in bytes, or 0.
-    pub mark: usize,
-}
+impl FromStr for Charset {
+    type Err = &'static str;
 
-impl Beginning {
-    /// Detection never needs more bytes than this.
-    const SNIFF_BYTES: usize = 4;
-
-    /// Whether these bytes could still be the start of a BOM or of UTF-16. If not, the reader need not wait for more
-    /// input.
-    fn needs_more_bytes(bytes: &[u8]) -> bool {
-        let has_bom = Beginning::of(bytes).mark > 0;
-        match bytes {
-            [0xef, 0xbb] => true,
-            [one, two, ..] => !has_bom && (*one == 0 || *two == 0),
-            _ => true,
-        }
-    }
-
-    /// Detects the encoding from the first bytes of a file.
-    pub fn of(bytes: &[u8]) -> Self {
-        const fn is_ascii_text(byte: u8) -> bool {
-            matches!(byte, b'\t' | b'\n' | b'\r' | b' '..=b'~')
-        }
-        let (encoding, mark) = match bytes {
-            [0xef, 0xbb, 0xbf, ..] => (Encoding::Plain, 3),
-            [0xff, 0xfe, ..] => (Encoding::Utf16Le, 2),
-            [0xfe, 0xff, ..] => (Encoding::Utf16Be, 2),
-            [one, 0, two, 0, ..] if is_ascii_text(*one) && is_ascii_text(*two) => (Encoding::Utf16Le, 0),
-            [0, one, 0, two, ..] if is_ascii_text(*one) && is_ascii_text(*two) => (Encoding::Utf16Be, 0),
-            _ => (Encoding::Plain, 0),
-        };
-        Beginning { encoding, mark }
+    fn from_str(label: &str) -> Result<Self, Self::Err> {
+        let dashed = label.to_ascii_lowercase().replace('_', "-");
+        let alias = ALIASES.iter().find(|(alias, _)| *alias == dashed);
+        [label, alias.map_or(dashed.as_str(), |(_, name)| name)]
+            .into_iter()
+            .find_map(|label| Encoding::for_label_no_replacement(label.as_bytes()))
+            .map(Charset)
+            .ok_or(
+                "unknown encoding: use utf-8, utf-16, windows-1250 to windows-1258, latin1, iso-8859-N, macintosh, koi8-r, \
+                 shift_jis, euc-jp, euc-kr, gbk, gb18030 or big5",
+            )
     }
 }
 
-/// A streaming UTF-16 decoder. Invalid sequences become U+FFFD.
-#[derive(Debug)]
-pub struct Utf16Decoder {
-    encoding: Encoding,
-    /// Up to three bytes of an incomplete character.
-    rest: Vec<u8>,
-}
+impl Charset {
+    pub const UTF_8: Charset = Charset(&encoding_rs::UTF_8_INIT);
 
-impl Utf16Decoder {
-    /// Decodes big-endian for [`Encoding::Utf16Be`], and otherwise little-endian.
-    pub fn new(encoding: Encoding) -> Self {
-        Utf16Decoder {
-            encoding,
-            rest: Vec::new(),
-        }
-    }
-
-    /// Adds input, and returns the characters that are now complete.
-    pub fn decode(&mut self, bytes: &[u8]) -> String {
-        self.rest.extend_from_slice(bytes);
-        let mut units = self.to_code_units(&self.rest);
-        let mut whole = units.len() * 2;
-        // Hold back a high surrogate until the low one arrives.
-        if units.last().is_some_and(|unit| (0xd800..0xdc00).contains(unit)) {
-            units.pop();
-            whole -= 2;
-        }
-        self.rest.drain(..whole);
-        String::from_utf16_lossy(&units)
-    }
-
-    /// Ends the input. Returns U+FFFD if it ended in the middle of a character.
-    pub fn finish(&mut self) -> &'static str {
-        match std::mem::take(&mut self.rest).is_empty() {
-            true => "",
-            false => "\u{fffd}",
-        }
-    }
-
-    fn to_code_units(&self, bytes: &[u8]) -> Vec<u16> {
-        let unit = match self.encoding {
-            Encoding::Utf16Be => u16::from_be_bytes,
-            _ => u16::from_le_bytes,
-        };
-        bytes.as_chunks::<2>().0.iter().map(|pair| unit(*pair)).collect()
+    pub fn is_utf_16(self) -> bool {
+        self.0 == UTF_16LE || self.0 == UTF_16BE
     }
 }
 
-/// A reader that strips the BOM, and converts to UTF-8 if the BOM indicates UTF-16. Other input passes through
-/// unchanged.
-#[derive(Debug)]
+/// Decodes a whole file, which is UTF-8 unless it has a BOM.
+pub fn decode(bytes: &[u8]) -> io::Result<Cow<'_, str>> {
+    match UTF_8.decode(bytes) {
+        (text, _, false) => Ok(text),
+        (text, encoding, true) => {
+            let valid = text.split(char::REPLACEMENT_CHARACTER).next().unwrap_or_default();
+            Err(invalid_text(valid.matches('\n').count() + 1, encoding, SAVE_ADVICE))
+        }
+    }
+}
+
+/// Like [`decode`], but invalid bytes become U+FFFD.
+pub fn decode_lossy(bytes: &[u8]) -> Cow<'_, str> {
+    UTF_8.decode(bytes).0
+}
+
+/// Reads a stream as UTF-8. Invalid bytes are an error, never replaced.
 pub struct TextReader<R> {
     source: R,
-    /// `None` until the encoding is detected.
-    detected: Option<Beginning>,
-    decoder: Utf16Decoder,
-    sniffed: Vec<u8>,
-    /// Decoded output, of which `consumed` bytes have been returned.
-    buffer: Vec<u8>,
-    consumed: usize,
+    /// The encoding of input without a BOM. `None` passes such input on unchanged.
+    charset: Option<Charset>,
+    state: State,
+    ready: Cursor<Vec<u8>>,
+    line: usize,
+}
+
+enum State {
+    /// The first bytes, until they show whether there is a BOM.
+    Starting(Vec<u8>),
+    Unchanged,
+    Decoding(Decoder),
+    Ended,
 }
 
 impl<R: Read> TextReader<R> {
-    /// `source` must be at the start of the file.
+    /// Passes input without a BOM on unchanged.
     pub fn new(source: R) -> Self {
         TextReader {
             source,
-            detected: None,
-            decoder: Utf16Decoder::new(Encoding::Plain),
-            sniffed: Vec::new(),
-            buffer: Vec::new(),
-            consumed: 0,
+            charset: None,
+            state: State::Starting(Vec::new()),
+            ready: Cursor::default(),
+            line: 1,
         }
     }
 
-    fn detect_encoding(&mut self) -> io::Result<Beginning> {
-        if let Some(beginning) = self.detected {
-            return Ok(beginning);
+    /// For a command with `--encoding`, which errors name.
+    pub fn with_charset(source: R, charset: Charset) -> Self {
+        TextReader {
+            charset: Some(charset),
+            ..TextReader::new(source)
         }
-        while self.sniffed.len() < Beginning::SNIFF_BYTES && Beginning::needs_more_bytes(&self.sniffed) {
-            let mut byte = [0];
-            if self.source.read(&mut byte)? == 0 {
-                break;
+    }
+
+    fn start(&mut self, first: Vec<u8>) -> io::Result<()> {
+        let encoding = match (Encoding::for_bom(&first), unmarked_utf_16(&first), self.charset) {
+            (Some((marked, _)), ..) => marked,
+            (None, Some(unmarked), Some(charset)) if charset.is_utf_16() => unmarked,
+            (None, Some(_), charset) => {
+                let advice = charset.map_or(SAVE_ADVICE, |_| "use --encoding utf-16");
+                let problem = format!("the text looks like UTF-16 without a byte-order mark: {advice}");
+                return Err(io::Error::new(io::ErrorKind::InvalidData, problem));
             }
-            self.sniffed.extend(byte);
-        }
-        let first = std::mem::take(&mut self.sniffed);
-        let beginning = Beginning::of(&first);
-        if beginning.encoding != Encoding::Plain && beginning.mark == 0 {
-            let problem =
-                "the input looks like UTF-16 without a byte-order mark: convert it to UTF-8, for example with iconv";
-            return Err(io::Error::new(io::ErrorKind::InvalidData, problem));
-        }
-        self.detected = Some(beginning);
-        self.decoder = Utf16Decoder::new(beginning.encoding);
-        self.fill_buffer(beginning, &first[beginning.mark..]);
-        Ok(beginning)
+            (None, None, Some(charset)) => charset.0,
+            (None, None, None) => {
+                (self.state, self.ready) = (State::Unchanged, Cursor::new(first));
+                return Ok(());
+            }
+        };
+        self.state = State::Decoding(encoding.new_decoder_with_bom_removal());
+        self.convert(&first)
     }
 
-    fn fill_buffer(&mut self, beginning: Beginning, bytes: &[u8]) {
-        self.consumed = 0;
-        self.buffer.clear();
-        match beginning.encoding {
-            Encoding::Plain => self.buffer.extend_from_slice(bytes),
-            _ => self.buffer.extend_from_slice(self.decoder.decode(bytes).as_bytes()),
+    /// An empty chunk ends the input.
+    fn convert(&mut self, chunk: &[u8]) -> io::Result<()> {
+        let State::Decoding(decoder) = &mut self.state else {
+            unreachable!("only a decoder converts");
+        };
+        let length = decoder.max_utf8_buffer_length_without_replacement(chunk.len());
+        let mut text = vec![0; length.expect("the size of a chunk does not overflow")];
+        let (result, _, written) = decoder.decode_to_utf8_without_replacement(chunk, &mut text, chunk.is_empty());
+        let (encoding, is_valid) = (decoder.encoding(), result == DecoderResult::InputEmpty);
+        text.truncate(written);
+        self.line += memchr::memchr_iter(b'\n', &text).count();
+        self.ready = Cursor::new(text);
+        if chunk.is_empty() || !is_valid {
+            self.state = State::Ended;
+        }
+        let advice = self.charset.map_or(SAVE_ADVICE, |_| FLAG_ADVICE);
+        match is_valid {
+            true => Ok(()),
+            false => Err(invalid_text(self.line, encoding, advice)),
         }
     }
 }
 
 impl<R: Read> Read for TextReader<R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let beginning = self.detect_encoding()?;
-        while self.consumed == self.buffer.len() {
-            if beginning.encoding == Encoding::Plain {
-                return self.source.read(into);
-            }
-            let mut chunk = [0; CHUNK_BYTES];
-            let read = self.source.read(&mut chunk)?;
-            self.fill_buffer(beginning, &chunk[..read]);
-            if read == 0 {
-                self.buffer.extend(self.decoder.finish().as_bytes());
-                break;
+        while self.ready.position() == self.ready.get_ref().len() as u64 {
+            match &mut self.state {
+                State::Starting(first) => {
+                    // A terminal's first line must not wait for the second.
+                    while is_undecided(first) && self.source.by_ref().take(1).read_to_end(first)? > 0 {}
+                    let first = std::mem::take(first);
+                    self.start(first)?;
+                }
+                State::Unchanged => return self.source.read(into),
+                State::Decoding(_) => {
+                    let mut chunk = [0; CHUNK_BYTES];
+                    let read = self.source.read(&mut chunk)?;
+                    self.convert(&chunk[..read])?;
+                }
+                State::Ended => break,
             }
         }
-        let ready = &self.buffer[self.consumed..];
-        let length = ready.len().min(into.len());
-        into[..length].copy_from_slice(&ready[..length]);
-        self.consumed += length;
-        Ok(length)
+        self.ready.read(into)
     }
+}
+
+/// Whether these bytes could still be the start of a BOM or of UTF-16.
+fn is_undecided(first: &[u8]) -> bool {
+    matches!(first, [] | [_] | [0xef, 0xbb] | [0, _] | [_, 0] | [0, _, 0] | [_, 0, _])
+}
+
+/// UTF-16 that starts with two ASCII characters would pass for UTF-8.
+fn unmarked_utf_16(first: &[u8]) -> Option<&'static Encoding> {
+    let is_text = |byte: u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
+    match *first {
+        [one, 0, two, 0] if is_text(one) && is_text(two) => Some(UTF_16LE),
+        [0, one, 0, two] if is_text(one) && is_text(two) => Some(UTF_16BE),
+        _ => None,
+    }
+}
+
+fn invalid_text(line: usize, encoding: &'static Encoding, advice: &str) -> io::Error {
+    let problem = format!("line {line}: invalid {}: {advice}", encoding.name());
+    io::Error::new(io::ErrorKind::InvalidData, problem)
 }
 
 #[cfg(test)]

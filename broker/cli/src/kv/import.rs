@@ -3,11 +3,10 @@
 use std::fs::File;
 
 use clap::{Args, ValueHint};
-use files::{
-    Charset, Decimal, Destination, FieldTypes, FileImport, Format, ImportOptions, Layout, Origin, Totals, has_schemas,
-};
+use files::{Decimal, Destination, FieldTypes, FileImport, Format, ImportOptions, Layout, Origin, Totals, has_schemas};
 use model::Values;
 use model::columns::{self, Columns};
+use model::text_encoding::Charset;
 
 use super::transfer::folder::Folder;
 use super::transfer::key_matcher::KeyMatcher;

@@ -7,7 +7,7 @@ use std::io::{self, Read};
 use bytes::Bytes;
 use clap::ValueEnum;
 use files::split::{Objects, RecordLimit, Rows};
-use files::text_encoding::TextReader;
+use model::text_encoding::TextReader;
 use tokio::sync::{mpsc, oneshot};
 
 use super::key_fields::KeyFields;

@@ -10,7 +10,7 @@ mod statement;
 use std::io::{self, BufRead, BufReader, IsTerminal, Read};
 
 use clap::Args;
-use files::text_encoding::TextReader;
+use model::text_encoding::TextReader;
 use rustyline::error::ReadlineError;
 
 use super::cluster_args::ClusterArgs;

@@ -68,8 +68,9 @@ fn escapes_are_resolved() {
 }
 
 #[test]
-fn bytes_that_are_not_utf_8_are_latin_1() {
-    assert_eq!(parse(b"a=\xe9").unwrap()[0].value, "é");
+fn only_comments_may_be_latin_1() {
+    let problem = parse(b"x=1\na=\xe9").unwrap_err();
+    assert!(problem.line == 2 && problem.to_string().contains("UTF-8"), "{problem}");
     assert_eq!(parse("a=é".as_bytes()).unwrap()[0].value, "é");
     assert_eq!(parse(b"# \xe9\na=\xc3\xa9").unwrap()[0].value, "é");
 }
@@ -81,12 +82,7 @@ fn decodes_byte_order_mark_and_utf_16() {
     let marked = format!("\u{feff}{text}");
     let low_first = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
     let high_first = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
-    for bytes in [
-        marked.clone().into_bytes(),
-        low_first(&marked),
-        high_first,
-        low_first(text),
-    ] {
+    for bytes in [marked.clone().into_bytes(), low_first(&marked), high_first] {
         let read: Vec<_> = parse(&bytes)
             .unwrap()
             .into_iter()

@@ -50,22 +50,6 @@ pub(super) fn parse_section(text: &str, headers: &[&[&str]]) -> Result<Option<Se
     Ok(found)
 }
 
-/// Windows editors write a byte order mark, and PowerShell writes UTF-16.
-pub(super) fn decode_text(bytes: &[u8]) -> String {
-    match bytes.strip_prefix(b"\xff\xfe") {
-        Some(rest) => {
-            let units: Vec<_> = rest
-                .as_chunks()
-                .0
-                .iter()
-                .map(|&pair| u16::from_le_bytes(pair))
-                .collect();
-            String::from_utf16_lossy(&units)
-        }
-        None => String::from_utf8_lossy(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)).into_owned(),
-    }
-}
-
 /// A comment after a value begins with white space.
 fn strip_comment(value: &str) -> &str {
     let end = [" #", "\t#", " ;", "\t;"].iter().filter_map(|it| value.find(it)).min();

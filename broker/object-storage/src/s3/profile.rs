@@ -144,7 +144,9 @@ impl ConfigFile {
         let path = variables.expand_tilde(given);
         let name = path.as_ref().map_or(given.to_owned(), |it| it.display().to_string());
         let text = match path.map(std::fs::read) {
-            Some(Ok(bytes)) => ini::decode_text(&bytes),
+            Some(Ok(bytes)) => model::text_encoding::decode(&bytes)
+                .map_err(|error| LocationError::unusable(&name, error))?
+                .into_owned(),
             Some(Err(error)) if error.kind() != ErrorKind::NotFound && (is_selected || variables.has(variable)) => {
                 return Err(LocationError::unusable(&name, error));
             }

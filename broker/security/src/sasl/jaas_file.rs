@@ -31,7 +31,7 @@ pub struct JaasFile(BTreeMap<String, Vec<LoginModule>>);
 impl JaasFile {
     /// Parses the text of a file.
     pub fn parse(text: &str) -> Result<Self, JaasError> {
-        let tokens = tokenize_file(text.trim_start_matches('\u{feff}'));
+        let tokens = tokenize_file(text);
         let tokens = tokens.map_err(|problem| JaasError(format!("it {problem}")))?;
         let (mut sections, mut rest) = (BTreeMap::new(), tokens.as_slice());
         while !rest.is_empty() {

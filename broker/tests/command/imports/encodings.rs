@@ -29,6 +29,7 @@ fn text_is_converted_from_the_named_encoding() {
     for bytes in [
         &b"{\"id\":1,\"s\":\"\xe9\"}"[..],
         b"{\"id\":1,\"s\":\"\x95\x5c\"}\n",
+        b"id,s\n1,\xe9\n",
         &utf_16,
     ] {
         assert_contains(&import(&weir, &["t", "-", "--key", "id"], bytes, 1), "--encoding");

@@ -1,8 +1,5 @@
-//! Type inference, formula escaping and decoding for CSV cells.
+//! Type inference and formula escaping for CSV cells.
 
-use std::borrow::Cow;
-
-use encoding_rs::WINDOWS_1252;
 use model::columns::{Datum, Scalar, parse_decimal};
 
 use crate::json::{self, Number};
@@ -151,7 +148,7 @@ pub(super) fn unescape_formula(cell: &str) -> &str {
     text.unwrap_or(cell)
 }
 
-/// Decodes a cell as UTF-8, falling back to Windows-1252.
-pub(super) fn decode_text(cell: &[u8]) -> Cow<'_, str> {
-    str::from_utf8(cell).map_or_else(|_| WINDOWS_1252.decode_without_bom_handling(cell).0, Cow::Borrowed)
+/// The text of a cell. The whole file has been converted to UTF-8, but the search for its header may end within a character.
+pub(super) fn cell_text(cell: &[u8]) -> &str {
+    str::from_utf8(cell).unwrap_or_default()
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use model::columns::{ColumnType, Columns};
 
 use super::TEXT_SUFFIX;
-use super::cell::{decode_text, unescape_formula};
+use super::cell::{cell_text, unescape_formula};
 use crate::columns::{KEY, KEY_BASE64, is_own};
 use crate::error::{INPUT_DESCRIPTION, listed, quoted};
 use crate::split::Rows;
@@ -164,8 +164,8 @@ impl Header {
     fn new(separator: u8, line: u64, cells: Vec<Bytes>, has_title: bool) -> Self {
         let is_export = cells.iter().any(|cell| cell == KEY || cell == KEY_BASE64);
         let column = |(index, cell): (usize, &Bytes)| {
-            let cell = decode_text(cell.trim_ascii());
-            let cell = if is_export { unescape_formula(&cell) } else { &cell };
+            let cell = cell_text(cell.trim_ascii());
+            let cell = if is_export { unescape_formula(cell) } else { cell };
             let name = cell.strip_suffix(TEXT_SUFFIX);
             Column {
                 is_text: name.is_some(),

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::cell::{Kind, decode_text, is_integer_time, push_declared, unescape_formula};
+use super::cell::{Kind, cell_text, is_integer_time, push_declared, unescape_formula};
 use super::column::{ColumnProfile, Dialect};
 use super::decimal::Decimal;
 use super::header::{Column, Header, is_blank};
@@ -49,15 +49,6 @@ impl<'f> CsvReader<'f> {
             notes.push(format!("the header on {}", head.describe_columns()));
         }
         let mut profile: Vec<_> = head.columns.iter().map(|it| ColumnProfile::new(it.declared)).collect();
-        let (mut in_utf_8, mut in_other) = (None, None);
-        let mut note_encoding = |at: At, cell: &[u8]| match str::from_utf8(cell) {
-            Ok(text) if text.is_ascii() => {}
-            Ok(_) => in_utf_8 = in_utf_8.or(Some(at)),
-            Err(_) => in_other = in_other.or(Some(at)),
-        };
-        head.cells
-            .iter()
-            .for_each(|cell| note_encoding(At::Line(head.line), cell));
         let finds_totals = import.totals.map_or(!head.is_export, |it| it == Totals::Skip);
         let (mut finder, mut totals) = (TotalsFinder::default(), Vec::new());
         let is_totals_row = |at: At, cells: &[Bytes], is_last: bool| {
@@ -68,7 +59,7 @@ impl<'f> CsvReader<'f> {
                 let label = cells.iter().map(|it| it.trim_ascii()).find(|it| !it.is_empty());
                 return Err(at.error(format!(
                     "{} may start a row of totals: leave out such rows with --totals skip, or import them with --totals keep",
-                    quoted(&*decode_text(label.unwrap_or_default()))
+                    quoted(cell_text(label.unwrap_or_default()))
                 )));
             }
             totals.push(at);
@@ -76,20 +67,10 @@ impl<'f> CsvReader<'f> {
         };
         each_row(file, &head, is_totals_row, |at, cells| {
             for (cell, profile) in cells.iter().zip(&mut profile) {
-                note_encoding(at, cell);
-                profile.observe(at, &decode_text(cell), decimal);
+                profile.observe(at, cell_text(cell), decimal);
             }
             Ok(())
         })?;
-        match (in_other, in_utf_8) {
-            (Some(at), Some(utf_8)) => {
-                return Err(at.error(format!("invalid UTF-8, although {utf_8} is UTF-8: save the whole file as UTF-8, or specify its encoding with --encoding")));
-            }
-            (Some(at), None) => notes.push(format!(
-                "{at} is not UTF-8, so the file was read as Windows-1252; specify any other encoding with --encoding"
-            )),
-            (None, _) => {}
-        }
         notes.extend((!totals.is_empty()).then(|| format!("rows of totals that were skipped: {}", totals.len())));
         let kinds = column_kinds(&head, &profile, in_table, decimal, notes)?;
         Ok(Some(CsvReader {
@@ -118,21 +99,21 @@ impl<'f> CsvReader<'f> {
             object.clear();
             for ((cell, column), kind) in cells.iter().zip(&head.columns).zip(&self.kinds) {
                 let is_trimmed = head.is_padded || *kind != Kind::Text;
-                let cell = decode_text(if is_trimmed { cell.trim_ascii() } else { &cell[..] });
+                let cell = cell_text(if is_trimmed { cell.trim_ascii() } else { &cell[..] });
                 // In a table of raw bytes, an empty `_value` is a valid value.
                 if cell.is_empty() && !(has_byte_values && column.name == VALUE) {
                     continue;
                 }
                 let out = object.begin_field(&column.name);
                 match kind {
-                    Kind::Time(scalar) if is_integer_time(*scalar, &cell) => out.extend_from_slice(cell.as_bytes()),
-                    Kind::Text | Kind::Time(_) if head.is_export => push_text(unescape_formula(&cell), out),
-                    Kind::Text | Kind::Time(_) => push_text(&cell, out),
+                    Kind::Time(scalar) if is_integer_time(*scalar, cell) => out.extend_from_slice(cell.as_bytes()),
+                    Kind::Text | Kind::Time(_) if head.is_export => push_text(unescape_formula(cell), out),
+                    Kind::Text | Kind::Time(_) => push_text(cell, out),
                     Kind::Number => {
-                        let declared = self.decimal.and_then(|decimal| decimal.to_json(&cell));
-                        out.extend_from_slice(declared.as_deref().unwrap_or(&cell).as_bytes());
+                        let declared = self.decimal.and_then(|decimal| decimal.to_json(cell));
+                        out.extend_from_slice(declared.as_deref().unwrap_or(cell).as_bytes());
                     }
-                    Kind::Declared(scalar) => push_declared(*scalar, &cell, out),
+                    Kind::Declared(scalar) => push_declared(*scalar, cell, out),
                     Kind::Nested => out.extend_from_slice(cell.as_bytes()),
                     Kind::CommaNumber => out.extend(cell.bytes().map(|byte| if byte == b',' { b'.' } else { byte })),
                     Kind::Bool => out.extend(cell.bytes().map(|byte| byte.to_ascii_lowercase())),

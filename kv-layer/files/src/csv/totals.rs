@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use bytes::Bytes;
 
-use super::cell::decode_text;
+use super::cell::cell_text;
 
 /// Amounts are summed in units of 1/10,000.
 const SCALE: i64 = 10_000;
@@ -191,7 +191,7 @@ impl Label {
         let Some(first) = filled.next().filter(|first| !is_code(first)) else {
             return Label::Other;
         };
-        let text = decode_text(first).to_lowercase();
+        let text = cell_text(first).to_lowercase();
         let words = text.split('(').next().unwrap_or_default().split_whitespace();
         let words = words.map(|word| word.trim_matches(|it: char| !it.is_alphanumeric()));
         let is_period = |word: &str| word.contains(|it: char| it.is_ascii_digit());

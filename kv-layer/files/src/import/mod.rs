@@ -23,6 +23,7 @@ pub(crate) use key_spellings::KeyPart;
 pub use key_spellings::KeySpellings;
 use model::MIN_EXPIRY_MS;
 use model::columns::Columns;
+use model::text_encoding::Charset;
 use row_builder::RowBuilder;
 pub use stream::copy_stream;
 
@@ -33,8 +34,8 @@ use crate::layout::{KEY_SETTING, TTL_SETTING, declared_columns};
 use crate::split::RecordLimit;
 use crate::text_file::TextFile;
 use crate::{
-    At, Charset, Decimal, Details, Error, FieldTypes, Format, Layout, Origin, Result, Row, Settings, Spool, Totals,
-    json_lines, parquet,
+    At, Decimal, Details, Error, FieldTypes, Format, Layout, Origin, Result, Row, Settings, Spool, Totals, json_lines,
+    parquet,
 };
 
 /// Number of leading bytes used to detect the format.

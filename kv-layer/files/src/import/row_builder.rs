@@ -161,8 +161,7 @@ impl RowBuilder {
     }
 
     fn split_fields<'a>(&self, object: &'a [u8], uses_key_column: bool) -> Result<SplitFields<'a>, String> {
-        let text = str::from_utf8(object)
-            .map_err(|_| "invalid UTF-8: specify the file's encoding with --encoding, such as windows-1252")?;
+        let text = str::from_utf8(object).map_err(|_| "invalid UTF-8")?;
         let is_reserved = |name: &str| match name {
             KEY | KEY_BASE64 => uses_key_column,
             VALUE | VALUE_BASE64 => self.layout.values == Values::Bytes,

@@ -21,10 +21,7 @@ fn csv(values: &[&str]) -> String {
 fn csv_dialects_and_encodings_give_same_rows() {
     let semicolons = "id;name;zip;price;vip\n1;Zoë €;01234;1,5;TRUE\n2;\"B, \"\"o\"\"\";12345;;false\n";
     let utf_16 = format!("\u{feff}{}", semicolons.replace(';', "\t"));
-    let windows = PLAIN
-        .chars()
-        .map(|letter| if letter == '€' { 0x80 } else { letter as u8 });
-    let files: [Vec<u8>; 11] = [
+    let files: [Vec<u8>; 10] = [
         PLAIN.into(),
         PLAIN.trim_end().into(),
         format!("\u{feff}{}", PLAIN.replace('\n', "\r\n")).into(),
@@ -35,7 +32,6 @@ fn csv_dialects_and_encodings_give_same_rows() {
         semicolons.into(),
         format!("sep=;\r\n{semicolons}").into(),
         utf_16.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-        windows.collect(),
     ];
     for file in files {
         assert_eq!(
@@ -298,8 +294,8 @@ fn errors_report_line_number() {
         (b"id,a\n1,x\nid,a\n", "line 3: the header is repeated"),
         (b"id,a,a\n", "line 1: two columns are named \"a\""),
         (
-            b"id,a\n1,\xc3\xa9\n2,\xe9\n",
-            "line 3: invalid UTF-8, although line 2 is",
+            b"id,a\n1,x\n2,\xe9\n",
+            "line 3: invalid UTF-8: name the file's encoding with --encoding",
         ),
         (b"id,a\n1,\"x\n2,y\n", "row 2 of the file has an unclosed quote"),
         (

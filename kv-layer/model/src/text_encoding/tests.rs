@@ -1,51 +1,34 @@
 use std::io::{self, Read};
 
-use super::{Beginning, Encoding, TextReader, Utf16Decoder};
+use super::{Charset, TextReader, decode};
 
 #[test]
-fn detects_encoding_from_first_bytes() {
-    let of = |bytes: &[u8]| {
-        let beginning = Beginning::of(bytes);
-        (beginning.encoding, beginning.mark)
-    };
-    assert_eq!(of(b"\xef\xbb\xbfa"), (Encoding::Plain, 3));
-    assert_eq!(of(b"\xff\xfea\0"), (Encoding::Utf16Le, 2));
-    assert_eq!(of(b"\xfe\xff\0a"), (Encoding::Utf16Be, 2));
-    assert_eq!(of(b"a\0b\0"), (Encoding::Utf16Le, 0));
-    assert_eq!(of(b"\0a\0b"), (Encoding::Utf16Be, 0));
-    for plain in [
-        &b""[..],
-        b"a",
-        b"ab=c",
-        "é".as_bytes(),
-        b"\0\0\0\0",
-        b"a\0",
-        b"\xef\xbb",
-    ] {
-        assert_eq!(of(plain), (Encoding::Plain, 0), "{plain:?}");
-    }
-}
-
-#[test]
-fn decodes_utf_16_in_chunks_of_any_size() {
-    let text = "a=é\r\n😀\u{feff}z";
+fn decodes_a_whole_file_by_its_byte_order_mark() {
+    let text = "\u{feff}a=é\r\n😀";
     let low_first: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     let high_first: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
-    for (encoding, bytes) in [(Encoding::Utf16Le, low_first), (Encoding::Utf16Be, high_first)] {
-        for size in 1..=bytes.len() {
-            let mut decoder = Utf16Decoder::new(encoding);
-            let read: String = bytes.chunks(size).map(|piece| decoder.decode(piece)).collect();
-            assert_eq!(read, text, "{size}");
-            assert_eq!(decoder.finish(), "");
-        }
+    for bytes in [text.as_bytes(), &text.as_bytes()[3..], &low_first, &high_first] {
+        assert_eq!(decode(bytes).unwrap(), "a=é\r\n😀");
     }
+    let problem = decode(b"a\nb=\xe9\n").unwrap_err();
+    assert_eq!(problem.to_string(), "line 2: invalid UTF-8: save it as UTF-8");
 }
 
 #[test]
-fn truncated_input_yields_replacement_character() {
-    let mut decoder = Utf16Decoder::new(Encoding::Utf16Le);
-    assert_eq!(decoder.decode(b"a\0b"), "a");
-    assert_eq!(decoder.finish(), "\u{fffd}");
+fn invalid_or_truncated_text_is_an_error() {
+    for (bytes, expected) in [
+        (&b"a\nb\n\xe9,c"[..], "line 3: invalid UTF-8"),
+        (b"a\xc3", "line 1: invalid UTF-8"),
+        (b"\xff\xfea\0b", "line 1: invalid UTF-16LE"),
+        (b"a\0b\0", "UTF-16 without a byte-order mark"),
+    ] {
+        let read = TextReader::with_charset(bytes, Charset::UTF_8).read_to_end(&mut Vec::new());
+        let problem = read.unwrap_err().to_string();
+        assert!(
+            problem.contains(expected) && problem.contains("--encoding"),
+            "{problem}"
+        );
+    }
 }
 
 /// Returns one byte per read, and `Interrupted` before each.
