@@ -1,6 +1,5 @@
 //! The HTTP client for tables, SQL and the cluster status.
 
-use std::fmt::Display;
 use std::pin::Pin;
 
 use axum::body::Body;
@@ -8,13 +7,10 @@ use axum::http::{HeaderMap, Method, Request, Response, StatusCode, header};
 use bytes::Bytes;
 use client::Options;
 use hyper::body::{Body as _, Incoming};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
-use security::client::Settings;
-use security::tls;
+use security::client::BrokerHttpClient;
+use security::http_pool::{Cause, SendError};
 use serde::Deserialize;
-use tokio::net::TcpStream;
 
 use crate::cluster_args::ClusterArgs;
 use crate::error::{SECURITY_ADVICE, ToolError, failed};
@@ -26,6 +22,7 @@ const TLS_REQUIRED_HINT: &str = "the listener uses TLS: set security.protocol to
 /// The HTTP client of a cluster; uses the first broker that it can reach.
 pub(crate) struct HttpClient {
     options: Options,
+    brokers: BrokerHttpClient,
 }
 
 #[derive(Debug, Default)]
@@ -72,13 +69,19 @@ struct ErrorBody {
 
 impl HttpClient {
     pub(crate) fn new(cluster: &ClusterArgs) -> Result<Self, ToolError> {
-        cluster.settings().map(|options| HttpClient { options })
+        cluster.settings().map(HttpClient::with_options)
+    }
+
+    fn with_options(options: Options) -> Self {
+        let addresses = options.bootstrap.iter().map(|it| (it.host.clone(), it.port));
+        let brokers = BrokerHttpClient::new(addresses, &options.security, options.timeout);
+        HttpClient { options, brokers }
     }
 
     /// Restricts the client to one broker.
     pub(crate) fn for_broker(mut self, broker: HostPort) -> Self {
         self.options.bootstrap = vec![broker];
-        self
+        HttpClient::with_options(self.options)
     }
 
     pub(crate) async fn get(&self, path: &str) -> Result<HttpResponse, ToolError> {
@@ -124,91 +127,55 @@ impl HttpClient {
 
     /// Returns the response after its headers have arrived. An error status becomes an error.
     async fn start_request(&self, request: HttpRequest) -> Result<Response<Incoming>, ToolError> {
-        let mut problems = Vec::new();
-        for broker in &self.options.bootstrap {
-            match TcpStream::connect((broker.host.as_str(), broker.port)).await {
-                Ok(stream) => return send_on(stream, broker, &self.options.security, request).await,
-                Err(problem) => problems.push(format!("{broker}: {problem}")),
+        let head = || {
+            let head = Request::builder().method(&request.method).uri(&request.path);
+            (request.headers.iter()).fold(head, |head, (name, value)| head.header(name, value))
+        };
+        let sent = self.brokers.send(head, &request.body).await;
+        let (response, broker) = sent.map_err(|error| self.describe(&error))?;
+        let (status, security) = (response.status(), &self.options.security);
+        if status.is_success() {
+            return Ok(response);
+        }
+        let auth_error = |problem: &str| failed!("{broker}: {problem}\n  {SECURITY_ADVICE}");
+        if status == StatusCode::UNAUTHORIZED {
+            return Err(auth_error(match security.sasl() {
+                Some(sasl) if sasl.kerberos_file().is_some() => {
+                    "authentication failed: the broker's log has the reason"
+                }
+                Some(_) => "authentication failed: wrong user name, password or token",
+                None => "the listener requires authentication: set security.protocol to SASL_SSL or SASL_PLAINTEXT",
+            }));
+        }
+        let body = axum::body::to_bytes(Body::new(response.into_body()), MAX_RESPONSE_BYTES).await;
+        let body = body.unwrap_or_default();
+        Err(match serde_json::from_slice::<ErrorBody>(&body) {
+            Ok(error) => ToolError::Failed(error.message),
+            Err(_) if !security.has_tls() && String::from_utf8_lossy(&body).contains("TLS") => {
+                auth_error(TLS_REQUIRED_HINT)
+            }
+            Err(_) => failed!("{broker} responded with {status}"),
+        })
+    }
+
+    fn describe(&self, error: &SendError) -> ToolError {
+        match error.cause {
+            Cause::Unreachable => failed!(
+                "{error}\n  start a broker there (`weir serve`), or set another address with --bootstrap-server HOST:PORT or \
+                 WEIR_BOOTSTRAP"
+            ),
+            Cause::Tls | Cause::Credentials => failed!("{error}\n  {SECURITY_ADVICE}"),
+            Cause::InvalidRequest => failed!("{error}"),
+            Cause::Malformed if !self.options.security.has_tls() => failed!(
+                "{error}; if the listener uses TLS, set security.protocol to SSL or SASL_SSL\n  {SECURITY_ADVICE}"
+            ),
+            Cause::Malformed | Cause::NoResponse => {
+                failed!(
+                    "no response over HTTP from {error}\n  this command needs a Weir broker with http in weir.doors"
+                )
             }
         }
-        Err(failed!(
-            "cannot connect to any broker: {}\n  start a broker there (`weir serve`), or set another address with --bootstrap-server \
-             HOST:PORT or WEIR_BOOTSTRAP",
-            problems.join("; ")
-        ))
     }
-}
-
-async fn send_on(
-    socket: TcpStream,
-    broker: &HostPort,
-    security: &Settings,
-    outgoing: HttpRequest,
-) -> Result<Response<Incoming>, ToolError> {
-    let auth_error = |problem: &dyn Display| failed!("{broker}: {problem}\n  {SECURITY_ADVICE}");
-    let http_error = |problem: hyper::Error| match tls::refusal(&problem) {
-        Some(error) => auth_error(&error),
-        None if problem.is_parse() && !security.has_tls() => {
-            auth_error(&"the response is not HTTP; if the listener uses TLS, set security.protocol to SSL or SASL_SSL")
-        }
-        None => failed!(
-            "{broker} did not respond over HTTP: {problem}\n  this command needs a Weir broker with http in weir.doors"
-        ),
-    };
-    let server = socket.peer_addr().map_err(|problem| auth_error(&problem))?.ip();
-    let authorization = security
-        .for_host(&broker.host)
-        .authorization(server)
-        .await
-        .map_err(|problem| auth_error(&problem))?;
-    let stream = security
-        .secure(socket, &broker.host)
-        .await
-        .map_err(|problem| auth_error(&problem))?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(http_error)?;
-    // The task ends after the response.
-    let connection = tokio::spawn(connection);
-    let mut request = Request::builder();
-    if let Some(authorization) = authorization {
-        request = request.header(header::AUTHORIZATION, authorization);
-    }
-    let mut request = request
-        .method(outgoing.method)
-        .uri(&outgoing.path)
-        .header(header::HOST, broker.to_string())
-        .body(Body::from(outgoing.body))
-        .map_err(|problem| failed!("cannot build the request: {problem}"))?;
-    request.headers_mut().extend(outgoing.headers);
-    let response = match sender.send_request(request).await {
-        Ok(response) => response,
-        // The connection closed before the request was sent, as after a rejected certificate. Its task has the cause.
-        Err(problem) if problem.is_canceled() => {
-            return Err(http_error(
-                connection.await.ok().and_then(Result::err).unwrap_or(problem),
-            ));
-        }
-        Err(problem) => return Err(http_error(problem)),
-    };
-    let status = response.status();
-    if status.is_success() {
-        return Ok(response);
-    }
-    if status == StatusCode::UNAUTHORIZED {
-        return Err(auth_error(match security.sasl() {
-            Some(sasl) if sasl.kerberos_file().is_some() => &"authentication failed: the broker's log has the reason",
-            Some(_) => &"authentication failed: wrong user name, password or token",
-            None => &"the listener requires authentication: set security.protocol to SASL_SSL or SASL_PLAINTEXT",
-        }));
-    }
-    let body = axum::body::to_bytes(Body::new(response.into_body()), MAX_RESPONSE_BYTES).await;
-    let body = body.unwrap_or_default();
-    Err(ToolError::Failed(match serde_json::from_slice::<ErrorBody>(&body) {
-        Ok(error) => error.message,
-        Err(_) if !security.has_tls() && String::from_utf8_lossy(&body).contains("TLS") => {
-            return Err(auth_error(&TLS_REQUIRED_HINT));
-        }
-        Err(_) => format!("{broker} responded with {status}"),
-    }))
 }
 
 /// A response that is read line by line.

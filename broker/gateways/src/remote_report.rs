@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode, header};
+use bytes::Bytes;
 use client::Way;
 use futures_util::future::join_all;
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
+use hyper::client::conn::http1::Builder;
 use node::metadata::image::{Image, ResourceType};
 use node::tiering::{RemoteStatus, owner_of};
 use node::{Node, Partition};
+use security::http_pool::Connection;
 use tiered_storage::topic_prefix;
 use weir_health::remote::{FaultKind, RemoteFault, RemoteReport, TieredTopic, Tiers};
 use weir_network::internal_client::InternalClient;
@@ -133,13 +134,11 @@ fn local_bytes_from(partition: &Partition, offset: i64) -> u64 {
 
 async fn fetch_report(peers: &InternalClient, node: i32) -> Result<RemoteReport, FetchError> {
     let stream = peers.reach(Some(node)).await?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    // The connection task ends when `sender` is dropped.
-    tokio::spawn(connection);
+    let mut connection = Connection::open(node, stream, &Builder::new(), std::future::pending()).await?;
     let request = Request::get(NODE_PATH)
         .header(header::HOST, "weir")
-        .body(Body::empty())?;
-    let response = sender.send_request(request).await?;
+        .body(Bytes::new())?;
+    let response = connection.send(request).await?;
     match response.status() {
         StatusCode::OK => {
             let body = axum::body::to_bytes(Body::new(response.into_body()), MAX_REPORT_BYTES).await?;

@@ -10,6 +10,7 @@ pub mod acl;
 pub mod client;
 #[doc(hidden)]
 pub mod http_client;
+pub mod http_pool;
 mod identity;
 mod java_regex;
 mod properties;

@@ -2,6 +2,7 @@
 //!
 //! Invariant: `ssl.*` or `sasl.*` settings without `security.protocol` are an error; they never fall back to plaintext.
 
+mod http;
 mod librdkafka;
 mod stream;
 #[cfg(test)]
@@ -18,6 +19,7 @@ use tokio_rustls::TlsConnector;
 use crate::sasl::{self, SaslError};
 use crate::tls::{self, TlsError};
 use crate::{Properties, Protocol};
+pub use http::BrokerHttpClient;
 pub use stream::Stream;
 
 pub const PROTOCOL: &str = "security.protocol";

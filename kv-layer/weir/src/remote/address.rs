@@ -1,7 +1,5 @@
 //! Broker addresses and connection settings.
 
-use std::fmt;
-
 use model::{Error, Result};
 use security::client::{PROTOCOL, Settings};
 use security::{Properties, Protocol};
@@ -68,28 +66,22 @@ impl Address {
     }
 }
 
-impl fmt::Display for Address {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.host.contains(':') {
-            true => write!(f, "[{}]:{}", self.host, self.port),
-            false => write!(f, "{}:{}", self.host, self.port),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn parses_addresses_and_rejects_malformed_ones() {
-        let read = |text| Address::parse_list(text).map(|list| list.iter().map(Address::to_string).collect::<Vec<_>>());
+        let read = |text| {
+            let show = |it: Address| format!("{} {}", it.host, it.port);
+            Address::parse_list(text).map(|list| list.into_iter().map(show).collect::<Vec<_>>())
+        };
         for (text, expected) in [
-            ("localhost", vec!["localhost:9092"]),
-            ("a:1, b.example.org:2", vec!["a:1", "b.example.org:2"]),
-            ("[::1]:7", vec!["[::1]:7"]),
-            ("https://a:1/,https://b", vec!["a:1", "b:9092"]),
-            ("::1", vec!["[::1]:9092"]),
+            ("localhost", vec!["localhost 9092"]),
+            ("a:1, b.example.org:2", vec!["a 1", "b.example.org 2"]),
+            ("[::1]:7", vec!["::1 7"]),
+            ("https://a:1/,https://b", vec!["a 1", "b 9092"]),
+            ("::1", vec!["::1 9092"]),
         ] {
             assert_eq!(read(text), Ok(expected.into_iter().map(str::to_owned).collect()));
         }
