@@ -1,7 +1,6 @@
 //! Scans JSON without building a tree. Values are slices of the original text.
 
 use std::borrow::Cow;
-use std::fmt::Write;
 
 /// Calls `each` with the name and value of each field. Returns whether the whole text is a JSON object.
 pub(crate) fn for_each_field<'j>(object: &'j str, mut each: impl FnMut(&[u8], &'j str)) -> bool {
@@ -28,7 +27,7 @@ pub(crate) fn text(value: &str) -> Option<Cow<'_, str>> {
 /// Converts bytes to text, so that distinct values stay distinct. Bytes that are invalid UTF-8 or contain NUL become `\x` and hex
 /// digits, and so does text that is spelled like such a result.
 pub(crate) fn text_or_hex(bytes: &[u8]) -> Cow<'_, str> {
-    plain_text(bytes).map_or_else(|| hex(bytes).into(), Cow::Borrowed)
+    plain_text(bytes).map_or_else(|| format!("\\x{}", hex::encode(bytes)).into(), Cow::Borrowed)
 }
 
 /// The inverse of [`text_or_hex`].
@@ -44,18 +43,8 @@ fn plain_text(bytes: &[u8]) -> Option<&str> {
 
 /// The bytes for which [`text_or_hex`] returns this text in hex format.
 fn escaped_bytes(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: &u8| b"0123456789abcdef".iter().position(|it| it == byte);
-    let pairs = text.strip_prefix("\\x")?.as_bytes().chunks(2);
-    let bytes: Option<Vec<_>> = pairs
-        .map(|pair| Some((16 * digit(&pair[0])? + digit(pair.get(1)?)?) as u8))
-        .collect();
+    let digits = text.strip_prefix("\\x")?;
+    let is_lower_case = !digits.bytes().any(|digit| digit.is_ascii_uppercase());
+    let bytes = hex::decode(digits).ok().filter(|_| is_lower_case);
     bytes.filter(|bytes| plain_text(bytes).is_none())
-}
-
-/// Formats bytes in PostgreSQL's `bytea` hex format.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::from("\\x"), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }

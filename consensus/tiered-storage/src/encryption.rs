@@ -41,7 +41,7 @@ impl MasterKeys {
     fn unseal(&self, sealed: &[u8]) -> Result<Zeroizing<Vec<u8>>, RemoteError> {
         let mut all = std::iter::once(&self.current).chain(&self.previous);
         all.find_map(|key| key.unseal(DATA_KEY_LABEL, sealed)).ok_or_else(|| {
-            let wanted: String = sealed.iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+            let wanted = hex::encode(&sealed[..sealed.len().min(8)]);
             RemoteError::Misconfigured(format!(
                 "the remote store is encrypted with the key {wanted}, but the configured key is {}: check weir.remote.key.file or \
                  weir.remote.key.command",

@@ -137,15 +137,14 @@ fn user_records(plan: &mut Plan, restore: &Restore<'_>) -> Result<Vec<Record>, E
     let Some(unseal) = restore.unseal_users.filter(|_| has_metadata) else {
         return Ok(Vec::new());
     };
-    let Some(hex) = &plan.state.users else {
+    let Some(users) = &plan.state.users else {
         let id = &plan.backups[0];
         return Err(Error::Users(format!(
             "backup {id} was taken without --users: restore it without --users-key-file"
         )));
     };
-    let byte = |at: usize| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
-    let sealed: Option<Vec<u8>> = (0..hex.len()).step_by(2).map(byte).collect();
-    let sealed = sealed.ok_or_else(|| Error::Users("the users in the backup's manifest are corrupt".to_owned()))?;
+    let sealed =
+        hex::decode(users).map_err(|_| Error::Users("the users in the backup's manifest are corrupt".to_owned()))?;
     unseal(&sealed).map_err(Error::Users)
 }
 

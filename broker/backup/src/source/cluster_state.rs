@@ -25,7 +25,7 @@ pub(super) async fn read(cluster: &Cluster, includes_users: bool) -> Result<Clus
     let users: Vec<String> = cluster.users().await?.into_iter().map(|user| user.name).collect();
     if includes_users {
         let sealed = cluster.sealed_users().await?;
-        state.users = Some(sealed.iter().map(|byte| format!("{byte:02x}")).collect());
+        state.users = Some(hex::encode(sealed));
         state.left_out.extend((!users.is_empty()).then(|| {
             format!(
                 "{SEALED_USERS_NOTE}: restore them with --users-key-file, or add {} again (`weir user add`)",

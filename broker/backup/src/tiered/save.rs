@@ -182,7 +182,7 @@ fn encrypt_or_omit_users(state: &mut SavedState, image: &Image, seal: Option<Sea
     let sealed = seal.map(|seal| seal(image)).transpose();
     state.notes.push(match &sealed {
         Ok(Some(sealed)) => {
-            state.backup.others.users = Some(sealed.iter().map(|byte| format!("{byte:02x}")).collect());
+            state.backup.others.users = Some(hex::encode(sealed));
             format!("{SEALED_USERS_NOTE}: restore them with --users-key-file, or add {names} again (`weir user add`)")
         }
         _ => format!(

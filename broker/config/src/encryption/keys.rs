@@ -108,11 +108,8 @@ pub(super) fn parse(text: &[u8]) -> Result<Vec<MasterKey>, usize> {
 }
 
 fn parse_key(line: &[u8]) -> Option<MasterKey> {
-    let digit = |byte: u8| char::from(byte).to_digit(16).map(|digit| digit as u8);
     let bytes = Zeroizing::new(match line.len() == 2 * KEY_LEN {
-        true => {
-            (line.chunks(2).map(|pair| Some(digit(pair[0])? << 4 | digit(pair[1])?))).collect::<Option<Vec<u8>>>()?
-        }
+        true => hex::decode(line).ok()?,
         false => BASE64_STANDARD.decode(line).ok()?,
     });
     Some(MasterKey::new(bytes.as_slice().try_into().ok()?))

@@ -62,7 +62,7 @@ pub(super) async fn decode<'a>(request: &ConsoleRequest, bytes: &'a [u8]) -> Dec
     let (form, text) = match str::from_utf8(bytes) {
         Ok(text) if is_json(text) => (TextFormat::Json, text.into()),
         Ok(text) if !is_binary(text) => (TextFormat::Text, text.into()),
-        _ => (TextFormat::Hex, hex(bytes).into()),
+        _ => (TextFormat::Hex, hex::encode(bytes).into()),
     };
     Decoded {
         form,
@@ -75,13 +75,6 @@ pub(super) async fn decode<'a>(request: &ConsoleRequest, bytes: &'a [u8]) -> Dec
 /// safe.
 fn is_json(text: &str) -> bool {
     text.trim_start().starts_with(['{', '[']) && serde_json::from_str::<IgnoredAny>(text).is_ok()
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits
-        .map(|it| char::from(b"0123456789abcdef"[usize::from(it)]))
-        .collect()
 }
 
 impl Decoded<'_> {

@@ -59,9 +59,9 @@ impl Script {
 
 /// The digest that identifies a script in `EVALSHA`.
 pub(super) fn sha1_hex(source: &[u8]) -> Digest {
-    let digest = digest(&SHA1_FOR_LEGACY_USE_ONLY, source);
-    let nibble = |index: usize| digest.as_ref()[index / 2] >> (4 - index % 2 * 4) & 0xF;
-    std::array::from_fn(|index| b"0123456789abcdef"[usize::from(nibble(index))])
+    let mut text = [0; 40];
+    hex::encode_to_slice(digest(&SHA1_FOR_LEGACY_USE_ONLY, source), &mut text).expect("SHA-1 has 20 bytes");
+    text
 }
 
 pub(super) fn parse_digest(name: &[u8]) -> Option<Digest> {

@@ -1,8 +1,9 @@
 //! A cache of parsed schemas with their references resolved.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use lru::LruCache;
 use parking_lot::Mutex;
 
 use super::record::{Reference, SchemaDefinition};
@@ -20,11 +21,17 @@ const MAX_REFERENCED_BYTES: usize = 8 << 20;
 #[derive(Debug, Default)]
 pub struct SchemaCache(Mutex<Entries>);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Entries {
-    by_id: HashMap<i32, CacheEntry>,
+    by_id: LruCache<i32, CacheEntry>,
     bytes: usize,
-    access_count: u64,
+}
+
+impl Default for Entries {
+    fn default() -> Self {
+        let by_id = LruCache::unbounded();
+        Entries { by_id, bytes: 0 }
+    }
 }
 
 #[derive(Debug)]
@@ -33,20 +40,14 @@ struct CacheEntry {
     stored: Arc<StoredSchema>,
     schema: Arc<Schema>,
     bytes: usize,
-    last_use: u64,
 }
 
 impl SchemaCache {
     /// Returns the version's schema only if it is cached.
     pub(super) fn cached(&self, version: &Version) -> Option<Arc<Schema>> {
         let entries = &mut *self.0.lock();
-        let item = entries
-            .by_id
-            .get_mut(&version.id)
-            .filter(|item| Arc::ptr_eq(&item.stored, &version.stored))?;
-        entries.access_count += 1;
-        item.last_use = entries.access_count;
-        Some(item.schema.clone())
+        let item = entries.by_id.get(&version.id)?;
+        Arc::ptr_eq(&item.stored, &version.stored).then(|| item.schema.clone())
     }
 
     pub(super) fn get_or_parse(&self, state: &State, version: &Version) -> Result<Arc<Schema>, Invalid> {
@@ -56,24 +57,18 @@ impl SchemaCache {
         let (schema, bytes) = parse(state, &version.stored.definition)?;
         version.stored.fingerprints.get_or_init(|| schema.fingerprints());
         let (schema, entries) = (Arc::new(schema), &mut *self.0.lock());
-        if entries.bytes + bytes > storage::memory::Budget::SchemaCache.bytes() {
-            // Evict the least recently used half at once, so that eviction is rare.
-            let mut uses: Vec<_> = entries.by_id.values().map(|item| item.last_use).collect();
-            uses.sort_unstable();
-            entries
-                .by_id
-                .retain(|_, item| item.last_use > uses[(uses.len() - 1) / 2]);
-            entries.bytes = entries.by_id.values().map(|item| item.bytes).sum();
+        while entries.bytes + bytes > storage::memory::Budget::SchemaCache.bytes()
+            && let Some((_, oldest)) = entries.by_id.pop_lru()
+        {
+            entries.bytes -= oldest.bytes;
         }
-        entries.access_count += 1;
         let item = CacheEntry {
             stored: version.stored.clone(),
             schema: schema.clone(),
             bytes,
-            last_use: entries.access_count,
         };
         entries.bytes += bytes;
-        entries.bytes -= entries.by_id.insert(version.id, item).map_or(0, |before| before.bytes);
+        entries.bytes -= entries.by_id.put(version.id, item).map_or(0, |before| before.bytes);
         Ok(schema)
     }
 

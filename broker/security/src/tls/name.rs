@@ -1,8 +1,6 @@
 //! Formats distinguished names like Java's `X500Principal.getName()` (RFC 2253), which Kafka's ACLs and mapping rules
 //! match against.
 
-use std::fmt::Write;
-
 use x509_parser::der_parser::oid::Oid;
 
 use super::der::{self, Value};
@@ -43,15 +41,7 @@ fn format_attribute(pair: &Value) -> Option<String> {
         .map(|it| it.1);
     Some(match (keyword, decode_string(&value)) {
         (Some(keyword), Some(text)) => format!("{keyword}={}", escaped(&text)),
-        _ => {
-            let mut out = format!("{}=#", keyword.unwrap_or(&oid));
-            value
-                .encoded
-                .iter()
-                .try_for_each(|byte| write!(out, "{byte:02x}"))
-                .ok()?;
-            out
-        }
+        _ => format!("{}=#{}", keyword.unwrap_or(&oid), hex::encode(value.encoded)),
     })
 }
 

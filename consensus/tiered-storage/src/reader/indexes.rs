@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 
+use lru::LruCache;
 use parking_lot::Mutex;
 use storage::journal::GroupId;
 
@@ -25,19 +26,16 @@ pub(super) struct IndexCache {
     state: Mutex<State>,
 }
 
-#[derive(Default)]
 struct State {
     entries: BTreeMap<Key, Entry>,
-    /// The entries that are not pending, by their `sequence`.
-    lru: BTreeMap<u64, Key>,
-    sequence: u64,
+    /// The entries that are not pending.
+    lru: LruCache<Key, ()>,
     bytes: usize,
 }
 
 struct Entry {
     index: Loading<Index>,
     bytes: usize,
-    sequence: u64,
     used_ms: u64,
     /// Downloaded but not read yet.
     is_unread: bool,
@@ -48,7 +46,11 @@ impl IndexCache {
         IndexCache {
             source,
             capacity,
-            state: Mutex::default(),
+            state: Mutex::new(State {
+                entries: BTreeMap::new(),
+                lru: LruCache::unbounded(),
+                bytes: 0,
+            }),
         }
     }
 
@@ -86,7 +88,7 @@ impl IndexCache {
 
     pub(super) fn evict_idle_indexes(&self) {
         let (now_ms, mut state) = (self.source.runtime.monotonic_ms(), self.state.lock());
-        while let Some((_, &key)) = state.lru.first_key_value()
+        while let Some((&key, ())) = state.lru.peek_lru()
             && state.entries[&key].used_ms + IDLE_EVICTION_MS <= now_ms
         {
             state.remove(key);
@@ -140,7 +142,7 @@ impl IndexCache {
         let pin_ms = |entry: &Entry| PIN_TIMEOUT_MS / if entry.is_unread { 1 } else { 2 };
         let is_in_use = |entry: &Entry| now_ms < entry.used_ms + pin_ms(entry);
         while state.bytes + bytes > self.capacity
-            && let Some((_, &oldest)) = state.lru.first_key_value()
+            && let Some((&oldest, ())) = state.lru.peek_lru()
             && (!is_in_use(&state.entries[&oldest]) || state.bytes + bytes > MIN_CACHE_BYTES)
         {
             state.remove(oldest);
@@ -159,16 +161,14 @@ const MIN_CACHE_BYTES: usize = 2 << 20;
 impl State {
     fn touch(&mut self, key: Key, now_ms: u64) -> &mut Entry {
         let entry = self.entries.get_mut(&key).expect("the key is in the cache");
-        self.lru.remove(&entry.sequence);
-        self.sequence += 1;
-        (entry.sequence, entry.used_ms) = (self.sequence, now_ms);
-        self.lru.insert(entry.sequence, key);
+        entry.used_ms = now_ms;
+        self.lru.put(key, ());
         entry
     }
 
     fn remove(&mut self, key: Key) -> Option<Entry> {
         let entry = self.entries.remove(&key)?;
-        self.lru.remove(&entry.sequence);
+        self.lru.pop(&key);
         self.bytes -= entry.bytes;
         Some(entry)
     }
@@ -179,7 +179,6 @@ impl Entry {
         Entry {
             index: Loading::Pending(wakers),
             bytes: 0,
-            sequence: 0,
             used_ms: 0,
             is_unread: false,
         }

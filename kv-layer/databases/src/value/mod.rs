@@ -7,8 +7,6 @@ pub(crate) mod time;
 mod to_cell;
 mod to_json;
 
-use std::fmt::Write;
-
 pub(crate) use loss::{Loss, conversion_loss, mysql_json_loss};
 pub(crate) use respell::respell;
 pub(crate) use to_cell::{CellConversion, to_cell};
@@ -60,12 +58,7 @@ impl From<&str> for Cell {
 
 /// The text of a `bytea`.
 pub(crate) fn postgres_hex(bytes: &[u8]) -> String {
-    let mut hex = String::from("\\x");
-    for byte in bytes {
-        // Writing to a `String` cannot fail.
-        let _ = write!(hex, "{byte:02x}");
-    }
-    hex
+    format!("\\x{}", hex::encode(bytes))
 }
 
 /// Encodes `text` as a JSON string.

@@ -184,8 +184,7 @@ impl ValueType {
                 format!("{{\"months\":{months},\"days\":{days},\"milliseconds\":{ms}}}")
             }
             (ValueType::Uuid, _, ([_, _, _, _], [])) => {
-                let hex = |part: &[u8]| String::from_iter(part.iter().map(|byte| format!("{byte:02x}")));
-                let parts = [0..4, 4..6, 6..8, 8..10, 10..16].map(|part| hex(&bytes[part]));
+                let parts = [0..4, 4..6, 6..8, 8..10, 10..16].map(|part| hex::encode(&bytes[part]));
                 format!("\"{}\"", parts.join("-"))
             }
             _ => format!("\"{}\"", BASE64_STANDARD.encode(bytes)),

@@ -101,10 +101,10 @@ impl Scalar {
             Scalar::Varchar(Some(length)) | Scalar::Char(length) if is_longer(&text, length as usize) => return None,
             Scalar::Text | Scalar::Varchar(_) | Scalar::Char(_) | Scalar::Opaque(_) => Datum::Text(text),
             Scalar::Bytea => Datum::Bytes(match text.strip_prefix("\\x") {
-                Some(digits) => parse_hex(digits)?,
+                Some(digits) => hex::decode(digits).ok()?,
                 None => BASE64_STANDARD.decode(&*text).ok()?,
             }),
-            Scalar::Uuid => Datum::Uuid(parse_hex(&text.replace('-', ""))?.try_into().ok()?),
+            Scalar::Uuid => Datum::Uuid(hex::decode(text.replace('-', "")).ok()?.try_into().ok()?),
             Scalar::Date => Datum::Date(time::parse_date(&text)?),
             Scalar::Time(_) => Datum::Time(time::parse_time(&text)?),
             Scalar::Timestamp(_) | Scalar::TimestampTz(_) => Datum::Timestamp(time::parse_timestamp(&text)?),
@@ -155,12 +155,6 @@ fn parse_bool(text: &str) -> Option<bool> {
     let is_any = |names: [&str; 3]| names.iter().any(|name| text.eq_ignore_ascii_case(name));
     let is_true = is_any(["true", "t", "1"]);
     (is_true || is_any(["false", "f", "0"])).then_some(is_true)
-}
-
-fn parse_hex(digits: &str) -> Option<Vec<u8>> {
-    let digit = |pair: &[u8], at: usize| char::from(*pair.get(at)?).to_digit(16);
-    let byte = |pair| Some((digit(pair, 0)? * 16 + digit(pair, 1)?) as u8);
-    digits.as_bytes().chunks(2).map(byte).collect()
 }
 
 fn is_longer(text: &str, characters: usize) -> bool {

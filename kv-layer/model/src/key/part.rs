@@ -98,14 +98,8 @@ fn is_uuid(field: &[u8]) -> bool {
 
 /// Decodes pairs of hex digits, ignoring all other characters.
 fn decode_hex(text: &str, bytes: &mut Vec<u8>) {
-    let digits: Vec<_> = text.chars().filter_map(|char| char.to_digit(16)).collect();
-    bytes.extend(
-        digits
-            .as_chunks::<2>()
-            .0
-            .iter()
-            .map(|[high, low]| (high << 4 | low) as u8),
-    );
+    let digits: Vec<u8> = text.bytes().filter(u8::is_ascii_hexdigit).collect();
+    bytes.extend(hex::decode(&digits[..digits.len() / 2 * 2]).expect("these are pairs of hex digits"));
 }
 
 fn is_time(field: &str) -> bool {

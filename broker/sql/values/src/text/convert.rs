@@ -2,7 +2,7 @@
 //!
 //! A `"char"` is one byte. It is held as the character with that code, which keeps the order; zero is the empty string.
 
-use super::encoding::{from_escaped, from_hex, to_hex, validate_utf8};
+use super::encoding::{from_escaped, from_hex, validate_utf8};
 use super::take_chars;
 use crate::Type::{Bpchar, Bytea, Char, Name, Uuid};
 use crate::{Error, Result, Session, Type, Value};
@@ -27,7 +27,7 @@ pub(crate) fn from_text(of: Type, text: &str, _: &Session) -> Result<Value> {
 
 pub(crate) fn to_text(of: Type, value: &Value, _: &Session) -> Result<String> {
     Ok(match of {
-        Bytea => format!("\\x{}", to_hex(value.bytes())),
+        Bytea => format!("\\x{}", hex::encode(value.bytes())),
         Char if !value.text().is_ascii() => format!("\\{:o}", to_byte(value)),
         _ => value.text().to_owned(),
     })
@@ -83,7 +83,7 @@ pub(crate) fn apply_modifiers(value: &Value, to: Type, modifiers: &[i64], sessio
 }
 
 pub(super) fn uuid(bytes: &[u8]) -> Value {
-    let groups = [0..4, 4..6, 6..8, 8..10, 10..16].map(|range| to_hex(&bytes[range]));
+    let groups = [0..4, 4..6, 6..8, 8..10, 10..16].map(|range| hex::encode(&bytes[range]));
     groups.join("-").into()
 }
 

@@ -22,21 +22,14 @@ pub(super) const FUNCTIONS: &[Function] = &[
     Function::new("decode", &[Text, Text], Bytea, decode),
     Function::new("convert_from", &[Bytea, Name], Text, |a, _| Ok(convert_from(a)?.into())),
     Function::new("convert_to", &[Text, Name], Bytea, convert_to),
-    Function::new("md5", &[Text], Text, |a, _| Ok(to_hex(&Md5::digest(a[0].text())).into())),
-    Function::new("md5", &[Bytea], Text, |a, _| Ok(to_hex(&Md5::digest(a[0].bytes())).into())),
+    Function::new("md5", &[Text], Text, |a, _| Ok(hex::encode(Md5::digest(a[0].text())).into())),
+    Function::new("md5", &[Bytea], Text, |a, _| Ok(hex::encode(Md5::digest(a[0].bytes())).into())),
     Function::new("sha224", &[Bytea], Bytea, |a, _| Ok(Sha224::digest(a[0].bytes()).to_vec().into())),
     Function::new("sha256", &[Bytea], Bytea, |a, _| Ok(Sha256::digest(a[0].bytes()).to_vec().into())),
     Function::new("sha384", &[Bytea], Bytea, |a, _| Ok(Sha384::digest(a[0].bytes()).to_vec().into())),
     Function::new("sha512", &[Bytea], Bytea, |a, _| Ok(Sha512::digest(a[0].bytes()).to_vec().into())),
     Function::new("gen_random_uuid", &[], Uuid, random_uuid).volatile(),
 ];
-
-pub(super) fn to_hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits
-        .map(|it| char::from(b"0123456789abcdef"[usize::from(it)]))
-        .collect()
-}
 
 /// White space is allowed between bytes.
 pub(super) fn from_hex(text: &str) -> Result<Vec<u8>> {
@@ -82,7 +75,7 @@ pub(super) fn validate_utf8(bytes: &[u8]) -> Result<&str> {
 fn encode(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let (bytes, mut text) = (a[0].bytes(), String::new());
     match &*a[1].text().to_ascii_lowercase() {
-        "hex" => text = to_hex(bytes),
+        "hex" => text = hex::encode(bytes),
         "base64" => bytes.chunks(BASE64_LINE_INPUT_BYTES).for_each(|line| {
             BASE64.encode_string(line, &mut text);
             text.extend((line.len() == BASE64_LINE_INPUT_BYTES).then_some('\n'));

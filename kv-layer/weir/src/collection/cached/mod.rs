@@ -1,6 +1,6 @@
 //! An in-process row cache, invalidated by a watch on the table.
 
-mod lru;
+mod row_cache;
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
@@ -10,7 +10,7 @@ use model::{Change, Result, Revision};
 use super::{Collection, Row, key_text, stored};
 use crate::KvChanges;
 use crate::background::{BackgroundTask, lock};
-use lru::{Lookup, Lru};
+use row_cache::{Lookup, RowCache};
 
 /// Minimum time between starts of the watcher, if it fails.
 const RESTART_BACKOFF: Duration = Duration::from_secs(1);
@@ -22,7 +22,7 @@ const RESTART_BACKOFF: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct Cached<T> {
     rows: Collection<T>,
-    cache: Arc<Mutex<Lru>>,
+    cache: Arc<Mutex<RowCache>>,
     watcher: Arc<Mutex<Option<(Instant, BackgroundTask)>>>,
 }
 
@@ -41,7 +41,7 @@ impl<T: Row> Collection<T> {
     pub fn cached(&self, rows: usize) -> Cached<T> {
         Cached {
             rows: self.clone(),
-            cache: Arc::new(Mutex::new(Lru::new(rows))),
+            cache: Arc::new(Mutex::new(RowCache::new(rows))),
             watcher: Arc::default(),
         }
     }
@@ -133,7 +133,7 @@ impl<T: Row> Cached<T> {
     }
 }
 
-async fn invalidate_on_changes(mut changes: KvChanges, cache: Arc<Mutex<Lru>>) {
+async fn invalidate_on_changes(mut changes: KvChanges, cache: Arc<Mutex<RowCache>>) {
     if changes.begin().await.is_err() {
         return;
     }
