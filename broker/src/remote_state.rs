@@ -65,7 +65,7 @@ async fn save_during_epoch(epoch: i32, context: &Context, client: &Arc<InternalC
             let is_repeated = std::mem::replace(&mut has_failed, error.is_some());
             let error = error.filter(|_| is_repeated && node.state_saving_epoch() == Some(epoch));
             if let Some(error) = &error
-                && let Some(repeated) = node.may_say("saving the cluster's state", &"it failed")
+                && let Some(repeated) = node.allow_log("saving the cluster's state", &"it failed")
             {
                 tracing::warn!(
                     error,

@@ -13,25 +13,25 @@ pub struct BatchEnd {
 
 /// The commit status of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fate {
+pub enum CommitStatus {
     /// Not committed yet.
     Open,
     Committed,
     /// Another leader's batch was committed at these offsets.
-    Overruled,
+    Overwritten,
 }
 
 impl BatchEnd {
     /// Returns the batch's commit status in the log of `reader`.
-    pub fn fate(self, reader: &LogReader) -> Fate {
+    pub fn commit_status(self, reader: &LogReader) -> CommitStatus {
         if reader.high_watermark().offset < self.offset {
-            return Fate::Open;
+            return CommitStatus::Open;
         }
         // An offset without an epoch was deleted by retention, so it was committed.
         let epoch = reader.epoch_of(self.offset - 1);
         match epoch.is_none_or(|epoch| epoch == self.epoch) || Bug::WaiterByOffset.is_planted() {
-            true => Fate::Committed,
-            false => Fate::Overruled,
+            true => CommitStatus::Committed,
+            false => CommitStatus::Overwritten,
         }
     }
 }

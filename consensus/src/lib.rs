@@ -14,7 +14,7 @@ mod raft_log;
 mod replica;
 mod wire;
 
-pub use batch_end::{BatchEnd, Fate};
+pub use batch_end::{BatchEnd, CommitStatus};
 pub use descriptor::Descriptor;
 pub use error::{AppendError, MembershipError, ReplicaError};
 pub use member::{FOUNDER, epoch_of, member_of, node_of};
@@ -24,6 +24,3 @@ pub use replica::{
     MembershipChange, Offer, OpenReplica, Outbound, PeerMessage, Readiness, RemoteState, Replica, ReplicaFlush,
     RingFlush, Role, SharedRemoteState, TERMS_SKIPPED, has_other_voters, is_member, sole_voter,
 };
-
-// Alias kept for API compatibility.
-pub use LogProgress as Reach;

@@ -14,12 +14,10 @@ compile_error!(
 pub mod compaction;
 pub mod compression;
 pub mod disk;
-#[doc(hidden)]
 pub mod host;
 pub mod journal;
 pub mod leader_epochs;
 pub mod log;
-#[doc(hidden)]
 pub mod memory;
 pub mod offset_index;
 pub mod planted;

@@ -1,21 +1,11 @@
 //! Bugs that tests plant, to show that they would be caught.
 //!
 //! A bug acts only in the thread that planted it. Planting needs the feature `test-support` and, in a release build, also
-//! `planted-bugs`. In any other build [`is_planted`] is constant `false`, and the compiler removes the hooks.
-//!
-//! A variant without a description has no hook, because a direct test covers its rule. It remains for API
-//! compatibility.
+//! `planted-bugs`. In any other build [`Bug::is_planted`] is constant `false`, and the compiler removes the hooks.
 
 /// `cargo run` enables `test-support` to share its build with `cargo test`, which must not add hooks to `cargo run --release`.
 #[cfg(feature = "test-support")]
 const ENABLED: bool = cfg!(any(debug_assertions, feature = "planted-bugs"));
-
-#[cfg(feature = "test-support")]
-fn require_hooks() {
-    if !ENABLED {
-        panic!("planting a bug in a release build needs `--features weir-storage/planted-bugs`");
-    }
-}
 
 /// A bug that a test can plant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,7 +20,6 @@ pub enum Bug {
     DedupeStateLostAtRestart,
     /// An offset index lookup returns the entry after the correct one.
     IndexOffByOne,
-    OffsetCommitAnsweredEarly,
     /// A flush syncs new files but not their directories.
     NewFileWithoutDirectorySync,
     /// The entry that begins a term is not written to the journal.
@@ -76,7 +65,7 @@ pub enum Bug {
     /// Adding partitions to a transaction replaces its existing partitions.
     AddForgetsPartitions,
     /// Partition verification succeeds for partitions that are not in the transaction.
-    UnlistedVouchedFor,
+    UnlistedPartitionVerified,
     /// A transaction timeout does not bump the producer epoch.
     TimeOutKeepsEpoch,
     /// An open transaction that is loaded never times out.
@@ -87,24 +76,6 @@ pub enum Bug {
     PendingNotInCheckpoint,
     /// An offset fetch that requires stable offsets succeeds although some are pending.
     PendingTakenForStable,
-    HeldPartitionGiven,
-    RevocationTakenForDone,
-    MemberToldEarly,
-    StaleEpochCommits,
-    LoadedMemberNeverExpires,
-    MembersNotInCheckpoint,
-    HeldTaskGiven,
-    SilenceTakenForRevocation,
-    TaskTwiceInProcess,
-    OldEpochCommitsAnyTask,
-    TasksToldOnce,
-    VerdictOfOtherCounts,
-    RenewalInVain,
-    SaveCoversLaterChanges,
-    HeldSavedAsSettled,
-    AcceptedLoadedAsAvailable,
-    AbortedRecordShared,
-    OpenRecordShared,
     /// A transient I/O error while opening a partition is treated as corruption.
     RefusalTakenForDamage,
     /// An append is acknowledged once the high watermark passes its offset, even if another batch has replaced it.
@@ -114,13 +85,11 @@ pub enum Bug {
     /// A voter responds before its vote is synced.
     VoteBeforeSync,
     /// A replica that journals a membership change does not journal that the one before is committed.
-    NoCommitBesideEntries,
+    MembershipWithoutCommit,
     /// A replica journals that commit index, but lowers it again with its next synced mark.
     CommitTakenBack,
     /// A leader does not step down after it is removed from the group.
     LeaderOutsideItsMembers,
-    RefusedBatchesKept,
-    ProducersByRecordTime,
     /// A removed replica, whose vote was deleted, rejoins with the same member id.
     MemberIdReused,
     /// A snapshot is installed before its files are synced.
@@ -130,7 +99,7 @@ pub enum Bug {
     /// Installing a snapshot drops the replica's vote.
     InstallDropsVote,
     /// A node creates and removes replicas before journaling that the corresponding metadata is committed.
-    DeedsNotNoted,
+    ReplicaChangesNotJournaled,
     /// Replicas outside a partition's new assignment are removed at once, although its Raft group may still need them.
     TargetDropsMembers,
     /// A leader changes its group's membership based on metadata older than its election.
@@ -146,7 +115,7 @@ pub enum Bug {
     /// After a power loss, a replica votes as if it still had all entries that it acknowledged.
     LossForgotten,
     /// After a power loss, a replica stays in the term of a leader that relies on its earlier acknowledgements.
-    LeaderNotToldOfLoss,
+    LossNotReportedToLeader,
     /// A recreated replica keeps the previous member's log and vote.
     SuccessorKeepsLog,
     /// A node with an empty replacement disk reopens its old replicas and votes as them.
@@ -165,35 +134,20 @@ pub enum Bug {
     WriteBehindOpenTransaction,
     /// A write is rejected because of a row that is not yet committed.
     RefusalAnsweredEarly,
-    SearchLooksOnce,
-    EntryLostWhileBuilt,
     /// A client's batch of commands is committed without checking the rows that it read for conflicts.
-    TurnRestsOnNothing,
+    BatchReadsUnchecked,
     /// A read returns the old value of a row locked by a cross-partition commit.
     HeldRowRead,
     /// A producer can write a row locked by a cross-partition commit.
     HeldRowWritten,
-    HeldValueTaken,
     /// A commit's predicate reads ignore rows locked by a cross-partition commit.
-    HeldRowNotSought,
+    LockedRowNotSearched,
     /// A commit does not revalidate its predicate reads.
     SearchRestsOnNothing,
     /// A cross-partition commit is decided before the data it depends on is committed.
     DecidedOnUncommitted,
     /// Recovery reapplies rows of a commit decision that are already written.
     DecisionCarriedOutTwice,
-    UniqueWithoutWindow,
-    SharedValuesSoughtFirst,
-    RepeatCheckedAgain,
-    KeyListOfAnotherState,
-    DeletionNotListed,
-    SavedIndexOfAnotherLog,
-    ShareAssignedWithoutState,
-    ShareStateAskedInSameEpoch,
-    ShareOrderBeforeRecord,
-    ShareNewStatesUnassigned,
-    ShareDeletionNotResumed,
-    RowsSinceSavedLost,
     /// The header of an encrypted file is not written again with its first byte.
     HeaderWrittenOnce,
     /// An uncached read of an encrypted file uses the cached header.
@@ -206,59 +160,14 @@ pub enum Bug {
     MovedBeforeJournal,
     /// An encrypted or decrypted copy replaces the original file before it is synced.
     ConvertedWithoutSync,
-    LinkResumesUnseen,
-}
-
-#[cfg(feature = "test-support")]
-thread_local! {
-    static PLANTED: std::cell::Cell<Option<Bug>> = const { std::cell::Cell::new(None) };
-}
-
-/// Plants a bug in this thread, or removes it with `None`.
-#[cfg(feature = "test-support")]
-pub fn plant(bug: Option<Bug>) {
-    require_hooks();
-    PLANTED.set(bug);
-}
-
-/// Whether `bug` is planted in this thread.
-#[cfg(feature = "test-support")]
-#[inline]
-pub fn is_planted(bug: Bug) -> bool {
-    ENABLED && PLANTED.get() == Some(bug)
-}
-
-/// Always false without the `test-support` feature.
-#[cfg(not(feature = "test-support"))]
-#[inline(always)]
-pub const fn is_planted(_: Bug) -> bool {
-    false
-}
-
-impl Bug {
-    /// Whether this bug is planted in this thread.
-    #[doc(hidden)]
-    #[inline]
-    pub fn is_planted(self) -> bool {
-        is_planted(self)
-    }
-}
-
-/// Further bugs that a test can plant. New bugs go here, because [`Bug`] is an exhaustive enum in the released API.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Defect {
     /// Retention and compaction act on settings that the controller has not confirmed.
     DeletesOnUnconfirmedSettings,
     /// Recovery truncates data lost to a failed sync without writing the `.failedsync` marker first.
     FailedSyncCutUnmarked,
-    SubstituteKeepsVote,
-    QuorumFollowsOwnList,
     /// The metadata log is trimmed up to a snapshot whose footer is not synced yet.
     TrimmedBeforeSnapshotIsSynced,
     /// A node that loads a metadata snapshot does not learn which topics were deleted before it.
     SnapshotLosesDeletions,
-    StaticPredecessorKept,
     /// The write-ahead ring is freed before the segments are synced.
     RingFreedBeforeSync,
     /// The write-ahead ring is freed although the sync of a segment has failed.
@@ -303,19 +212,12 @@ pub enum Defect {
     RingTakesMetadata,
     /// A directory with a write-ahead ring keeps a format version that older releases accept.
     RingFormatNotRaised,
-    RingNeverRemoved,
     /// The file of a write-ahead ring is removed while `weir.meta` still lists it.
     RingRemovedBeforeUnlisted,
-    RebalanceOverridesReassignment,
-    RebalanceSkipsGracePeriod,
-    TieBreakerKeepsLeadership,
-    MinIsrRequiresTieBreaker,
     /// A write is acknowledged when only the leader and a tie-breaker in the same rack have it.
     AckedInOneRack,
-    StopSkipsDemotion,
-    DemotedReplicaNotPromoted,
     /// Recovery replays only the write-ahead ring of the first log directory.
-    FurtherRingNotReplayed,
+    SecondaryRingNotReplayed,
     /// A leader uploads before the first entry of its epoch is committed.
     RemoteRoundBeforeEstablished,
     /// Closed segments are uploaded although they are not committed.
@@ -334,7 +236,6 @@ pub enum Defect {
     RemoteAbortsByMarkerOnly,
     /// A pointer is proposed in a later epoch than that of its round.
     RemotePointerInLaterEpoch,
-    RemoteProposalTimesOut,
     /// A new leader does not look for manifests that are newer than its pointer.
     RemoteUncommittedManifestIgnored,
     /// A leader deletes the remote log by settings that the controller has not confirmed.
@@ -363,14 +264,10 @@ pub enum Defect {
     RemoteInstallWithoutPointer,
     /// A replica whose local log begins above the remote end keeps the earlier log start offset.
     RemoteGapIgnored,
-    RemoteFullFollowerNotTold,
     /// A failed remote read is reported as an offset out of range.
     RemoteErrorAsOutOfRange,
-    RemoteDownloadCanceled,
     /// The checksums of remote blocks are not verified.
     RemoteChecksumIgnored,
-    RemoteTimeLookupBelowStart,
-    RemoteRecordsSkippedByQueue,
     /// The local cleaner compacts records that are not uploaded yet.
     RemoteCleanerAboveEnd,
     /// The first upload of a compacted log ends before the last stable offset.
@@ -395,22 +292,24 @@ pub enum Defect {
 
 #[cfg(feature = "test-support")]
 thread_local! {
-    static DEFECT: std::cell::Cell<Option<Defect>> = const { std::cell::Cell::new(None) };
+    static PLANTED: std::cell::Cell<Option<Bug>> = const { std::cell::Cell::new(None) };
 }
 
-impl Defect {
-    /// Plants a defect in this thread, or removes it.
-    #[cfg(feature = "test-support")]
-    pub fn plant(defect: Option<Defect>) {
-        require_hooks();
-        DEFECT.set(defect);
+/// Plants a bug in this thread, or removes it with `None`.
+#[cfg(feature = "test-support")]
+pub fn plant(bug: Option<Bug>) {
+    if !ENABLED {
+        panic!("planting a bug in a release build needs `--features weir-storage/planted-bugs`");
     }
+    PLANTED.set(bug);
+}
 
-    /// Whether this defect is planted in this thread.
-    #[inline]
+impl Bug {
+    /// Whether this bug is planted in this thread.
+    #[inline(always)]
     pub fn is_planted(self) -> bool {
         #[cfg(feature = "test-support")]
-        return ENABLED && DEFECT.get() == Some(self);
+        return ENABLED && PLANTED.get() == Some(self);
         #[cfg(not(feature = "test-support"))]
         false
     }

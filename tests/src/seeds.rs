@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 
-use storage::planted::{Bug, Defect, plant};
+use storage::planted::{Bug, plant};
 use weir_coordinator::service::planted::{PLANTED, ServiceBug};
 
 use crate::simulation::{Report, Violation};
@@ -76,12 +76,6 @@ pub trait Plantable: Copy + std::fmt::Debug {
 impl Plantable for Bug {
     fn plant(bug: Option<Self>) {
         plant(bug);
-    }
-}
-
-impl Plantable for Defect {
-    fn plant(bug: Option<Self>) {
-        Defect::plant(bug);
     }
 }
 

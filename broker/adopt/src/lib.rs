@@ -24,4 +24,4 @@ mod tests;
 pub use error::{Error, Result};
 pub use execute::{Target, Written};
 pub use plan::{Found, Plan};
-pub use settings::Judge;
+pub use settings::SettingsValidator;

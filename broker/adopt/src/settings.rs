@@ -4,7 +4,7 @@ use node::metadata::decide::seeding::SeedNodes;
 use node::metadata::image::{ConfigResource, Overrides, ResourceType};
 
 /// Validates a resource's settings for Weir. The error is the reason for rejecting them.
-pub type Judge<'a> = &'a dyn Fn(&ConfigResource, &Overrides) -> Result<(), String>;
+pub type SettingsValidator<'a> = &'a dyn Fn(&ConfigResource, &Overrides) -> Result<(), String>;
 
 /// Broker settings whose names contain one of these are specific to the host.
 const HOST_SPECIFIC: [&str; 4] = ["listener", "ssl.", "sasl.", "log.dirs"];
@@ -14,7 +14,7 @@ pub(crate) fn filter_settings(
     resource: &ConfigResource,
     all: &Overrides,
     (node_id, nodes): (i32, Option<&SeedNodes>),
-    validate: Judge<'_>,
+    validate: SettingsValidator<'_>,
 ) -> (Overrides, Vec<(String, String)>) {
     let (mut kept, mut dropped) = (Overrides::new(), Vec::new());
     for (name, value) in all {

@@ -62,7 +62,7 @@ pub enum Error {
         "{0} was compacted or deleted faster than the backup could read it: run the backup closer to the cluster, or set \
          min.compaction.lag.ms on the topic"
     )]
-    Restless(String),
+    KeepsChanging(String),
     /// The backup would not be exact and complete.
     #[error("{0}\n  no backup was made; --allow-skipped accepts an incomplete one")]
     Incomplete(String),

@@ -42,7 +42,6 @@ pub use store::Store;
 pub use take::{Taken, take};
 pub use tiered::{SaveError, SealUsers, StateSaver};
 pub use verify::{Verified, verify};
-#[doc(hidden)]
 pub use {
     restore::remote::{RemoteOptions, restore_from_remote_with},
     tiered::probe::answer_probes,

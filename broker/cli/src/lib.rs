@@ -25,7 +25,6 @@ mod dynamic_completion;
 mod environment;
 mod error;
 mod escapes;
-#[doc(hidden)]
 pub mod executable;
 mod generate;
 mod global_options;
@@ -49,7 +48,6 @@ mod remote;
 mod seed_nodes;
 mod serve;
 mod shell;
-#[doc(hidden)]
 pub mod sighup;
 mod signals;
 mod sql;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use clap::{Args, ValueEnum};
 use thiserror::Error;
 
-use weir_config::references::Outside;
+use weir_config::references::ExternalSources;
 use weir_config::reloadable::Reloadable;
 use weir_config::{
     Assignment, BrokerConfig, ConfigError, HostPort, Origin, Problems, environment, java_properties, references, vendor,
@@ -264,7 +264,7 @@ fn parse_set_option(text: &str) -> Result<Assignment, ConfigError> {
 /// Resolves references in config values from this host's environment and files.
 struct HostEnv;
 
-impl Outside for HostEnv {
+impl ExternalSources for HostEnv {
     fn variable(&self, name: &str) -> Option<String> {
         std::env::var(name).ok()
     }

@@ -103,7 +103,6 @@ pub trait Way: std::fmt::Debug + Send + Sync {
     fn reach(&self, id: Option<i32>) -> Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + '_>>;
 
     /// Whether a connection to this broker that was opened at that time must be replaced.
-    #[doc(hidden)]
     fn has_stalled_since(&self, _id: i32, _opened: std::time::Instant) -> bool {
         false
     }
@@ -396,7 +395,7 @@ impl Cluster {
                     && self.state.lock().await.metadata_source.is_empty()
                 {
                     let broker = broker.clone();
-                    return Err(ClientError::WantsLogin { broker });
+                    return Err(ClientError::AuthenticationRequired { broker });
                 }
             }
             let limit = match error.code() {

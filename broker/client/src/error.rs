@@ -118,7 +118,7 @@ pub enum ClientError {
     Lost { broker: String, reason: String },
     /// The broker closes every connection at the first request, which suggests that the listener requires SASL.
     #[error("{broker} speaks the Kafka protocol, but closes every connection at the first request")]
-    WantsLogin { broker: String },
+    AuthenticationRequired { broker: String },
     /// Authentication failed.
     #[error("authentication failed at {broker}: {reason}")]
     Login { broker: String, reason: String },
@@ -189,7 +189,7 @@ impl ClientError {
             ClientError::Protocol { .. }
             | ClientError::Unreadable { .. }
             | ClientError::Unsupported { .. }
-            | ClientError::WantsLogin { .. }
+            | ClientError::AuthenticationRequired { .. }
             | ClientError::Login { .. }
             | ClientError::UnknownBroker { .. } => false,
             ClientError::NoBroker { .. }

@@ -145,7 +145,6 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads an array of structures of at least `min_size` bytes each, and skips their tagged fields.
-    #[doc(hidden)]
     pub fn structures<T>(
         &mut self,
         min_size: usize,
@@ -168,7 +167,6 @@ impl<'a> Reader<'a> {
     }
 
     /// Like [`Reader::tagged_field`], for several tags.
-    #[doc(hidden)]
     #[inline]
     pub fn tagged_fields<const N: usize>(&mut self, wanted: [u32; N]) -> Result<[Option<Bytes>; N], DecodeError> {
         let mut found = [const { None }; N];

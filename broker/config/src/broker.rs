@@ -56,7 +56,7 @@ pub struct BrokerConfig {
     pub handshakes: HandshakeConfig,
     pub network: NetworkConfig,
     /// The gateway protocols: HTTP, gRPC, Redis and PostgreSQL.
-    pub doors: DoorsConfig,
+    pub doors: GatewaysConfig,
     pub access: AccessConfig,
     /// Stored credentials and delegation tokens.
     pub users: UsersConfig,
@@ -120,7 +120,7 @@ pub struct NetworkConfig {
 
 /// Settings of the gateway protocols (`weir.doors`).
 #[derive(Debug, Clone, PartialEq)]
-pub struct DoorsConfig {
+pub struct GatewaysConfig {
     /// Whether `weir.doors` includes `http`.
     pub http: bool,
     /// Whether `weir.doors` includes `grpc`.
@@ -273,7 +273,7 @@ impl BrokerConfig {
             admin_listen,
             handshakes: HandshakeConfig::new(&settings),
             network: NetworkConfig::new(&settings)?,
-            doors: DoorsConfig {
+            doors: GatewaysConfig {
                 http: settings.list("weir.doors").iter().any(|door| door == "http"),
                 grpc: settings.list("weir.doors").iter().any(|door| door == "grpc"),
                 redis: settings.list("weir.doors").iter().any(|door| door == "redis"),
@@ -393,7 +393,7 @@ impl BrokerConfig {
 
     /// Returns why the broker must not start on a new data directory, if its settings describe a cluster member but
     /// would run it standalone. `local` resolves a host name to those of its addresses that belong to this machine.
-    pub fn refusal_to_start_alone(&self, local: &dyn Fn(&str) -> Vec<std::net::IpAddr>) -> Option<String> {
+    pub fn standalone_start_error(&self, local: &dyn Fn(&str) -> Vec<std::net::IpAddr>) -> Option<String> {
         match self.cluster {
             None => standalone::startup_error(self.settings(), self.node_id, local),
             Some(_) => None,

@@ -24,7 +24,7 @@ const PEER_LISTEN: &str = "weir.peer.listen";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterConfig {
     /// The nodes that bootstrap the cluster. The list must be the same on every node and at every start.
-    pub founders: Vec<Founder>,
+    pub founders: Vec<BootstrapNode>,
     /// The listen address for peer connections.
     pub peer_listen: HostPort,
     /// Whether the port of `peer_listen` is only a preferred default, because a broker-only node has no controller
@@ -73,7 +73,7 @@ pub struct TransferRates {
 
 /// An entry of the controller list: a node that bootstraps the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Founder {
+pub struct BootstrapNode {
     /// The `node.id`, if the entry includes it.
     pub id: Option<i32>,
     /// The node's peer address.
@@ -114,7 +114,7 @@ impl ClusterConfig {
                 None => (None, entry.as_str()),
             };
             let address = address.trim().parse().map_err(|_| malformed(entry))?;
-            Ok(Founder { id, address })
+            Ok(BootstrapNode { id, address })
         };
         let founders = entries.iter().map(founder).collect::<Result<Vec<_>, _>>()?;
         let ids: BTreeSet<_> = founders.iter().filter_map(|founder| founder.id).collect();
@@ -229,7 +229,7 @@ fn inter_broker_listener<'a>(settings: &Settings, clients: &'a [Listener]) -> &'
 }
 
 /// The peer listen address if `weir.peer.listen` is not set.
-fn peer_address(settings: &Settings, own: Option<&Founder>) -> Option<HostPort> {
+fn peer_address(settings: &Settings, own: Option<&BootstrapNode>) -> Option<HostPort> {
     let effective = controller_address(settings, settings.list("listeners").iter().map(String::as_str));
     // `--listen` replaces only the client listeners, so an overridden `listeners` value can still supply the controller
     // listener.

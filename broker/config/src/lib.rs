@@ -44,7 +44,6 @@ mod stale_advertised;
 mod standalone;
 pub mod users;
 pub mod vendor;
-#[doc(hidden)]
 pub mod view;
 mod warnings;
 
@@ -52,9 +51,9 @@ mod warnings;
 mod tests;
 
 pub use authorization::{AccessConfig, AuditTarget};
-pub use broker::{BrokerConfig, DoorsConfig};
+pub use broker::{BrokerConfig, GatewaysConfig};
 pub use broker_schema::BrokerSchema;
-pub use cluster::{ClusterConfig, Founder, PeerTls, TransferRates};
+pub use cluster::{BootstrapNode, ClusterConfig, PeerTls, TransferRates};
 pub use config_schema::ConfigSchema;
 pub use describe::ConfigEntry;
 pub use key_source::KeySource;

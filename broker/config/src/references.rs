@@ -23,7 +23,7 @@ static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
 });
 
 /// Access to environment variables and files.
-pub trait Outside {
+pub trait ExternalSources {
     /// An environment variable.
     fn variable(&self, name: &str) -> Option<String>;
     /// A file's contents, if it is readable.
@@ -37,7 +37,7 @@ enum Provider {
 }
 
 /// Resolves the references in all values, and removes the `config.providers*` settings.
-pub fn resolve(assignments: Vec<Assignment>, outside: &dyn Outside) -> Vec<Assignment> {
+pub fn resolve(assignments: Vec<Assignment>, outside: &dyn ExternalSources) -> Vec<Assignment> {
     // Assignments are in ascending order of precedence, so the last wins.
     let settings: BTreeMap<String, String> = assignments
         .iter()
@@ -117,7 +117,11 @@ fn builtin_provider(name: &str, settings: &BTreeMap<String, String>) -> Option<P
     }
 }
 
-fn look_up(providers: &BTreeMap<String, Provider>, reference: &Captures<'_>, outside: &dyn Outside) -> Option<String> {
+fn look_up(
+    providers: &BTreeMap<String, Provider>,
+    reference: &Captures<'_>,
+    outside: &dyn ExternalSources,
+) -> Option<String> {
     let path = reference.name("path").map(|path| Path::new(path.as_str()));
     let key = &reference["key"];
     match providers.get(&reference["provider"])? {

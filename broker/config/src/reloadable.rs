@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use security::{Properties, ValueSource};
 
-use super::references::{Outside, resolve};
+use super::references::{ExternalSources, resolve};
 use super::settings::{Assignment, Settings};
 
 const PROVIDERS: &str = "config.providers";
@@ -19,7 +19,7 @@ pub struct Reloadable(Vec<(Assignment, ValueSource)>);
 
 impl Reloadable {
     /// Collects the reloadable settings. `assignments` must still contain their references.
-    pub fn new(assignments: &[Assignment], outside: Arc<dyn Outside + Send + Sync>) -> Self {
+    pub fn new(assignments: &[Assignment], outside: Arc<dyn ExternalSources + Send + Sync>) -> Self {
         let providers = assignments.iter().filter(|it| it.name.starts_with(PROVIDERS));
         let providers: Vec<Assignment> = providers.cloned().collect();
         let is_of_tls = |it: &&Assignment| it.name.starts_with("ssl.") || it.name.contains(".ssl.");

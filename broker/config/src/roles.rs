@@ -46,7 +46,7 @@ pub(super) fn role_mismatch_warning(settings: &Settings, cluster: &ClusterConfig
 }
 
 /// The roles, voter list and topic defaults that the node reports to the controller.
-pub(super) fn role_declaration(settings: &Settings, roles: Roles, list: &[super::Founder]) -> Declaration {
+pub(super) fn role_declaration(settings: &Settings, roles: Roles, list: &[super::BootstrapNode]) -> Declaration {
     let mut declaration = Declaration::new(roles);
     for entry in list {
         match entry.id {

@@ -1,7 +1,7 @@
 //! The controller's checks of the setting `weir.view`.
 
-use node::metadata::decide::{Refusal, RefusalKind, says_table};
-use node::metadata::features::{NEEDS_LEVEL_2, knows_kafka_4_4};
+use node::metadata::decide::{Refusal, RefusalKind, is_table_config};
+use node::metadata::features::{NEEDS_LEVEL_2, supports_kafka_4_4};
 use node::metadata::image::{Image, Overrides, ResourceType};
 use node::metadata::topic_name::is_internal_topic;
 use node::topic_id;
@@ -19,7 +19,7 @@ pub(crate) fn check(config: &BrokerConfig, image: &Image, topic: &str, settings:
         return Ok(());
     };
     let checked = Spec::parse(text).map_err(|it| it.to_string()).and_then(|spec| {
-        require(knows_kafka_4_4(image), NEEDS_LEVEL_2)?;
+        require(supports_kafka_4_4(image), NEEDS_LEVEL_2)?;
         require(!is_internal_topic(topic), "an internal topic cannot be a view")?;
         check_source(config, image, &spec)?;
         check_table(&spec.definition, settings)
@@ -64,7 +64,7 @@ fn check_source(config: &BrokerConfig, image: &Image, spec: &Spec) -> Result<(),
 }
 
 fn check_table(definition: &Definition, settings: &Overrides) -> Result<(), String> {
-    require(says_table(settings), "a view needs kv.enable=true")?;
+    require(is_table_config(settings), "a view needs kv.enable=true")?;
     if let Some(key_type) = settings.get("kv.key") {
         definition
             .check_key_type(key_type.trim())

@@ -2,7 +2,6 @@
 //!
 //! [`group`], [`transaction`] and [`share`] are pure state machines; [`coordinator`] runs them on the partitions of their internal
 //! topics, and [`service`] is the asynchronous work around them, between brokers and on data partitions.
-//! Log targets start with `broker::`, because operators set log levels by those names.
 
 #![forbid(unsafe_code)]
 

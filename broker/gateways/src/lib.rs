@@ -18,6 +18,3 @@ mod service;
 pub mod sql;
 
 pub use authorizer::TableAuthorizer;
-
-// Alias kept for API compatibility.
-pub use TableAuthorizer as Rights;

@@ -17,8 +17,6 @@ use weir_network::connection::{Control, Order};
 
 use super::sql::Sql;
 
-const LOG_TARGET: &str = "broker::doors::postgres";
-
 /// At most one SSLRequest and one GSSENCRequest precede the StartupMessage.
 const MAX_STARTUP_MESSAGES: usize = 3;
 /// Requests a cleartext password, because Kafka's credentials are not stored in PostgreSQL's hash formats.
@@ -35,10 +33,10 @@ impl ProtocolHandler for Postgres {
                 Ok(Ok(Some((caller, settings)))) => sql.serve_postgres(stream, caller, &settings, control).await,
                 Ok(Ok(None)) => _ = stream.shutdown().await,
                 Ok(Err(error)) => {
-                    tracing::debug!(target: LOG_TARGET, %error, "PostgreSQL connection ended")
+                    tracing::debug!(%error, "PostgreSQL connection ended")
                 }
                 Err(_) => {
-                    tracing::debug!(target: LOG_TARGET, "PostgreSQL client did not complete its startup in time")
+                    tracing::debug!("PostgreSQL client did not complete its startup in time")
                 }
             }
         };
@@ -81,7 +79,7 @@ async fn handshake(sql: &Sql, stream: &mut HandedOver) -> io::Result<Option<(Cal
             .iter()
             .find(|(name, _)| name == "user")
             .map(|(_, user)| user.clone());
-        let caller = match stream.guest.as_it_comes() {
+        let caller = match stream.guest.implicit_caller() {
             Some(caller) => Some(caller),
             None => log_in(stream, user.unwrap_or_default()).await?,
         };

@@ -16,7 +16,7 @@ use security::http_pool::Connection;
 use tiered_storage::topic_prefix;
 use weir_health::remote::{FaultKind, RemoteFault, RemoteReport, TieredTopic, Tiers};
 use weir_network::internal_client::InternalClient;
-use weir_settings::says_tiered;
+use weir_settings::is_tiered_config;
 
 /// The route of one node's own report.
 pub(crate) const NODE_PATH: &str = "/cluster/remote/node";
@@ -100,7 +100,7 @@ pub(crate) fn for_node(node: &Node) -> RemoteReport {
 
 fn tiered_topics(image: &Image) -> impl Iterator<Item = &str> {
     let topics = image.resources(ResourceType::Topic);
-    topics.filter_map(|(name, overrides)| says_tiered(overrides).then_some(name))
+    topics.filter_map(|(name, overrides)| is_tiered_config(overrides).then_some(name))
 }
 
 fn partition_tier_status(leader: i32, leader_epoch: i32, partition: &Partition, status: &RemoteStatus) -> Tiers {

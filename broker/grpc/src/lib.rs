@@ -33,6 +33,3 @@ pub use tonic::{Code, Status};
 pub const PROTO: &str = include_str!("../kv.proto");
 
 type Result<T, E = Status> = std::result::Result<T, E>;
-
-// An alias that keeps the released name working.
-pub use MAX_BYTES as MOST_BYTES;

@@ -29,7 +29,7 @@ pub fn advice(problem: &ClientError) -> Option<String> {
             "start a broker there (`weir serve`), or set another address with --bootstrap-server HOST:PORT or WEIR_BOOTSTRAP"
         }
         ClientError::Lost { .. } => "check whether the change was applied, then retry",
-        ClientError::WantsLogin { .. } => {
+        ClientError::AuthenticationRequired { .. } => {
             "the listener probably requires SASL authentication: pass --command-config a file with security.protocol (SASL_SSL or \
              SASL_PLAINTEXT), sasl.mechanism, sasl.username and sasl.password"
         }

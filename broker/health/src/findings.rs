@@ -143,7 +143,7 @@ pub(crate) fn broker_problem(kind: &str, broker: i32, detail: String, step: impl
 fn check_brokers(facts: &Facts) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut faulty = facts.disks.dirs.iter().filter_map(|dir| {
-        let trouble = dir.metadata_trouble.as_ref()?;
+        let trouble = dir.metadata_fault.as_ref()?;
         let detail = format!(
             "topics and settings cannot be changed: the metadata log is {}: {}",
             trouble.kind, trouble.reason
@@ -550,7 +550,7 @@ mod tests {
             error,
             strays: 0,
             space,
-            metadata_trouble: None,
+            metadata_fault: None,
         };
         const GIB: u64 = 1 << 30;
         facts.disks.dirs = vec![
@@ -623,7 +623,7 @@ mod tests {
             error: None,
             space: None,
             strays: 0,
-            metadata_trouble: None,
+            metadata_fault: None,
         }];
         assert_eq!(cluster_findings(&facts)[0].step, "check the network between the nodes");
         facts.nodes.pop();
@@ -669,7 +669,7 @@ mod tests {
             error: None,
             space: None,
             strays: 0,
-            metadata_trouble: Some(PartitionFault {
+            metadata_fault: Some(PartitionFault {
                 kind: FaultKind::Failed,
                 reason: "sync /d: Input/output error".to_owned(),
             }),

@@ -38,7 +38,7 @@ pub struct GroupProgress {
 
 impl GroupProgress {
     /// Fetches a group's offsets. `kind` is the group type, such as `share`.
-    pub async fn ask(cluster: &Cluster, name: &str, kind: &str) -> Result<Self, ClientError> {
+    pub async fn fetch(cluster: &Cluster, name: &str, kind: &str) -> Result<Self, ClientError> {
         let is_share = kind == "share";
         let (committed, shared) = match is_share {
             true => (BTreeMap::new(), cluster.share_offsets(name).await?),

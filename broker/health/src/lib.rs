@@ -5,7 +5,6 @@
 
 mod advice;
 mod balance;
-#[doc(hidden)]
 pub mod doctor;
 mod facts;
 mod findings;
@@ -20,7 +19,6 @@ pub use balance::balance_finding;
 pub use facts::{Facts, facts_of};
 pub use findings::{Finding, Severity, cluster_findings, group_by_cause};
 pub use group_lag::{GroupOffset, GroupProgress, lag_of};
-#[doc(hidden)]
 pub use stalls::stall_findings;
 pub use status::{NodeStatus, Status};
 pub use tables::table_findings;
@@ -40,7 +38,6 @@ pub fn human_bytes(bytes: u64) -> String {
 }
 
 /// Joins the first few names and counts the rest: `a, b, c, d and 3 more`.
-#[doc(hidden)]
 pub fn short_list(names: &[String]) -> String {
     const MAX_NAMES_SHOWN: usize = 4;
     let shown = names[..names.len().min(MAX_NAMES_SHOWN)].join(", ");

@@ -23,9 +23,6 @@ use security::Principal;
 use uuid::Uuid;
 use weir_metrics::{Limit, LimitCounters};
 
-// Aliases for compatibility with released versions.
-pub use {PartitionRequest as Asked, ReportedOffsets as Told};
-
 /// The epoch of a request that begins a session.
 pub const INITIAL_EPOCH: i32 = 0;
 /// The epoch of a request that ends or has no session.
@@ -243,7 +240,7 @@ impl FetchSessions {
     }
 
     /// Returns the session id for a throttled, empty response. A session that this request created is removed.
-    pub fn withhold(&self, fetching: &Fetching) -> i32 {
+    pub fn throttled_session_id(&self, fetching: &Fetching) -> i32 {
         let id = fetching.session.as_ref().map_or(0, |(id, _)| *id);
         if fetching.incremental {
             return id;
@@ -390,7 +387,7 @@ impl Session {
     }
 
     /// Whether these offsets differ from the ones last sent to the consumer.
-    pub fn is_news(&self, key: &FetchKey, offsets: ReportedOffsets) -> bool {
+    pub fn has_new_offsets(&self, key: &FetchKey, offsets: ReportedOffsets) -> bool {
         self.partitions
             .get(key)
             .is_none_or(|(_, known)| *known != Some(offsets))
@@ -399,7 +396,7 @@ impl Session {
     /// Records the offsets in a response; `None` after an error, so that the next response includes the partition.
     /// Partitions that returned data move to the end of the read order to prevent starvation. As in Kafka, the first
     /// response only sets the order.
-    pub fn tell(&mut self, results: &[(FetchKey, Option<ReportedOffsets>, bool)], incremental: bool) {
+    pub fn record_offsets(&mut self, results: &[(FetchKey, Option<ReportedOffsets>, bool)], incremental: bool) {
         for (key, offsets, _) in results {
             if let Some((_, known)) = self.partitions.get_mut(key) {
                 *known = *offsets;

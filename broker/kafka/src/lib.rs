@@ -1,6 +1,4 @@
 //! The Kafka request handlers ([`api`]), and the controller's decisions on admin requests ([`controller`]).
-//!
-//! Log targets start with `broker::`, because operators set log levels by those names.
 
 #![forbid(unsafe_code)]
 

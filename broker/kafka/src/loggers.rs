@@ -1,6 +1,7 @@
 //! Log levels that can be read and changed at run time (Kafka's broker loggers).
 //!
-//! A logger is named after a log target, such as `broker::node`, and covers its submodules; `root` covers everything.
+//! A logger is named after a crate or module, such as `storage::log`, and covers its submodules; `root` covers everything.
+//! `broker` also covers the crates `weir_*` and `broker::node`, which covers the crate `node`.
 //! The loggers are those in [`NAMED`] and in `--log`. Changes last until the process exits. Invariant: the reported
 //! levels are the effective ones.
 
@@ -14,21 +15,25 @@ use tracing::level_filters::LevelFilter;
 pub const ROOT: &str = "root";
 
 /// The predefined loggers.
-pub const NAMED: [&str; 14] = [
+pub const NAMED: [&str; 18] = [
     "broker",
-    "broker::api",
-    "broker::connection",
-    "broker::controller",
-    "broker::coordinator",
-    "broker::group",
     "broker::node",
-    "broker::serve",
-    "broker::server",
-    "broker::settings",
     "consensus",
+    "link",
+    "node",
+    "security",
     "storage",
     "storage::journal",
     "storage::log",
+    "tables",
+    "weir_config",
+    "weir_coordinator",
+    "weir_gateways",
+    "weir_kafka",
+    "weir_network",
+    "weir_registry",
+    "weir_settings",
+    "weir_view_runtime",
 ];
 
 /// A log level, with Kafka's names.
@@ -148,7 +153,7 @@ impl Loggers {
         let modules = levels
             .modules
             .keys()
-            .map(|name| (name.clone(), levels.effective_level(name)));
+            .map(|name| (name.clone(), levels.module_level(name).unwrap_or(levels.root)));
         let mut all: Vec<_> = modules.chain(root).collect();
         all.sort_by(|one, other| one.0.cmp(&other.0));
         all
@@ -166,6 +171,19 @@ impl Loggers {
             *levels = altered;
         }
         Ok(())
+    }
+}
+
+/// The tracing filter for directives such as `info,broker=debug`.
+pub fn filter_directives(directives: &str) -> String {
+    Levels::parse(directives).directives()
+}
+
+fn parent(logger: &str) -> Option<&str> {
+    match logger.rsplit_once("::") {
+        Some((parent, _)) => Some(parent),
+        None if logger == "node" => Some("broker::node"),
+        None => logger.starts_with("weir_").then_some("broker"),
     }
 }
 
@@ -230,14 +248,16 @@ impl Levels {
         Ok(())
     }
 
-    /// A module's own level, or that of its nearest ancestor.
-    fn effective_level(&self, module: &str) -> Level {
-        let mut ancestors = std::iter::successors(Some(module), |name| Some(name.rsplit_once("::")?.0));
-        ancestors.find_map(|name| *self.modules.get(name)?).unwrap_or(self.root)
+    /// A module's own level, or that of its nearest ancestor below the root.
+    fn module_level(&self, module: &str) -> Option<Level> {
+        std::iter::successors(Some(module), |&name| parent(name)).find_map(|name| *self.modules.get(name)?)
     }
 
     fn directives(&self) -> String {
-        let modules = self.modules.iter().filter_map(|(name, level)| Some((name, (*level)?)));
+        let modules = self
+            .modules
+            .keys()
+            .filter_map(|name| Some((name, self.module_level(name)?)));
         let modules = modules.map(|(name, level)| format!("{name}={}", level.to_level_filter()));
         let all: Vec<String> = std::iter::once(self.root.to_level_filter().to_string())
             .chain(modules)

@@ -166,7 +166,7 @@ impl Links {
     }
 
     /// Returns this node's report for a link, and triggers a reconciler round.
-    pub fn ask(&self, name: &str) -> Option<Report> {
+    pub fn refresh_report(&self, name: &str) -> Option<Report> {
         let link = self.running.lock().get(name)?.link.clone();
         link.status_requested.notify_one();
         Some(link.report())
@@ -181,7 +181,6 @@ impl Links {
     }
 
     /// The work that the links have pending on this node.
-    #[doc(hidden)]
     pub fn pending_work(&self) -> Vec<node::watchdog::Pending> {
         self.running
             .lock()

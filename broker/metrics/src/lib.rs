@@ -30,7 +30,6 @@ pub use histogram::Histogram;
 pub use limit_monitor::{LimitMonitor, LimitReport};
 pub use limits::{Effect, Limit, LimitCounters, Usage};
 pub use network::NetworkMetrics;
-#[doc(hidden)]
 pub use old_clients::{OldClients, RequestsByClient};
 pub use process::anonymous_memory_bytes;
 pub use requests::RequestMetrics;
@@ -50,7 +49,6 @@ pub struct Metrics {
     pub requests: RequestMetrics,
     /// Connections and bytes.
     pub network: NetworkMetrics,
-    #[doc(hidden)]
     pub old_clients: OldClients,
     /// Shared with the request handlers.
     pub limits: Arc<LimitCounters>,
@@ -80,7 +78,6 @@ impl Metrics {
     }
 
     /// Also exports metrics under Kafka's names.
-    #[doc(hidden)]
     pub fn enable_kafka_names(&self) {
         self.requests
             .recent

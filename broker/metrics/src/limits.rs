@@ -161,7 +161,6 @@ impl LimitCounters {
     }
 
     /// How often the limit was reached.
-    #[doc(hidden)]
     pub fn get(&self, limit: Limit) -> u64 {
         self.instruments.counter_value(FAMILY, Some((LABEL, limit.property())))
     }

@@ -70,7 +70,6 @@ impl RequestMetrics {
     }
 
     /// Counts the error codes of a response that [has failed](Response::has_failed). `version` is the request's.
-    #[doc(hidden)]
     #[cold]
     pub fn count_error_codes(&self, api: usize, version: i16, response: &Response) {
         let Some(counts) = self.error_codes.get(api) else {

@@ -16,9 +16,6 @@ use weir_config::HostPort;
 
 use crate::peers::Cluster;
 
-// Alias that keeps the released API compatible.
-pub use self::InternalClient as Inside;
-
 /// Opens client connections to this node and the others, for Kafka's protocol or an enabled gateway.
 pub struct InternalClient {
     node_id: i32,
@@ -61,7 +58,6 @@ impl InternalClient {
     }
 
     /// Completes when the link to a node has stalled, so that a connection just opened to it must be closed.
-    #[doc(hidden)]
     pub async fn stalled(&self, node_id: i32) -> io::Error {
         match &self.cluster {
             Some(cluster) => cluster.wait_for_stall(node_id).await,

@@ -1,7 +1,5 @@
 //! Connections and what applies to all of them: listeners, TLS and authentication, ACLs, the audit log, quotas, traces, and the
 //! connections between brokers. It knows no request handler; protocols plug in through [`connection::Service`] and [`connection::handover`].
-//!
-//! Log targets start with `broker::`, because operators set log levels by those names.
 
 #![forbid(unsafe_code)]
 
@@ -12,7 +10,6 @@ pub mod broker_context;
 pub mod connection;
 pub mod host_check;
 pub mod internal_client;
-#[doc(hidden)]
 pub mod loss_check;
 pub mod peers;
 pub mod quotas;

@@ -41,9 +41,6 @@ pub use crate::remote_store::RemoteStore;
 use crate::retry::Retry;
 use crate::variables::{Variables, environment};
 
-// Aliases kept for API compatibility.
-pub use self::{Location as Place, LocationError as PlaceError};
-
 /// A file or directory, local or in an object store. It need not exist.
 #[derive(Debug, Clone)]
 pub struct Location {

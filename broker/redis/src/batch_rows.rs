@@ -17,9 +17,6 @@ use crate::staging::{self, Staged};
 use crate::subscriptions::{Message, Subscriptions};
 use crate::write_buffer::{BufferedWrite, WriteBuffer};
 
-// Alias kept for API compatibility.
-pub use BatchRows as OfTurn;
-
 /// Deferrable cleanup is added to a batch only while it writes fewer bytes than this.
 const INLINE_CLEANUP_BYTES: usize = 128 << 10;
 /// Maximum total size of the messages that one batch publishes.
@@ -72,7 +69,6 @@ pub struct BatchRows<'t> {
     /// Lists the table's committed keys. `None` if the thread must not block.
     pub list_keys: Option<ListKeys<'t>>,
     /// See [`Rows::is_inline`].
-    #[doc(hidden)]
     pub is_inline: bool,
     buffer: WriteBuffer,
     table: &'t str,
@@ -319,7 +315,7 @@ impl Rows for BatchRows<'_> {
             _ if self.turn.is_pinned() => Ok(self.turn.get(key)?),
             (_, Some(mark)) if is_mark => Ok(mark.clone()),
             (Read::Along, _) => self.read_untracked(key),
-            (Read::Told, _) if !self.tracks_all_reads => Ok(self.turn.get(key)?),
+            (Read::Returned, _) if !self.tracks_all_reads => Ok(self.turn.get(key)?),
             _ if is_mark => Ok(self.marker.insert(self.turn.get_to_write(key)?).clone()),
             _ => self.read_tracked(key),
         }

@@ -44,7 +44,7 @@ mod tests {
 
     use super::*;
     use crate::reply::Replies;
-    use crate::rows::{Halt, told};
+    use crate::rows::{Halt, error_message};
 
     /// As a node of the previous release sends it.
     const RELAYED: &[u8] = b"-ERR the request timed out; the data may have been written, so check before retrying\r\n";
@@ -73,7 +73,7 @@ mod tests {
     #[test]
     fn permanent_failure_is_an_ordinary_error() {
         let error = Error::Unavailable("cannot decode row 'k' of table t: no schema".into());
-        assert_eq!(told(&error), format!("ERR {error}"));
+        assert_eq!(error_message(&error), format!("ERR {error}"));
         assert!(matches!(Halt::from(BatchPause::Refused(error)), Halt::Error(_)));
     }
 
@@ -85,7 +85,7 @@ mod tests {
             Error::Unavailable("x".into()),
             Error::Elsewhere("x".into()),
         ] {
-            assert!(told(&error).starts_with("LOADING "));
+            assert!(error_message(&error).starts_with("LOADING "));
             assert!(matches!(BatchPause::Refused(error).into(), Halt::Pause(_)));
         }
         assert_eq!(Halt::from(BatchPause::Refused(Error::invalid("x"))), "ERR x".into());

@@ -6,7 +6,6 @@ const STEPS_PER_BYTE: usize = 4;
 
 /// Matches patterns for one command, with a step budget linear in the size of the texts. Once the budget is spent,
 /// nothing matches.
-#[doc(hidden)]
 pub struct Matcher(Option<usize>);
 
 impl Default for Matcher {

@@ -25,14 +25,14 @@ pub(super) fn del(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Don
 pub(super) fn exists(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
     let mut found = 0;
     for key in &args[1..] {
-        found += i64::from(rows.find(key, Read::Told)?.is_some());
+        found += i64::from(rows.find(key, Read::Returned)?.is_some());
     }
     out.number(found);
     Ok(())
 }
 
 pub(super) fn key_type(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
-    out.simple(match rows.find(&args[1], Read::Told)? {
+    out.simple(match rows.find(&args[1], Read::Returned)? {
         Some(KeyRecord::String(_)) => "string",
         Some(KeyRecord::Head(head)) => type_name(&head.value),
         None => "none",
@@ -180,7 +180,7 @@ fn round_to_seconds(ms: i64) -> i64 {
 }
 
 fn reply_expiry(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies, convert: impl Fn(i64) -> i64) -> Done {
-    let row = rows.find(&args[1], Read::Told)?;
+    let row = rows.find(&args[1], Read::Returned)?;
     out.number(match row {
         None => -2,
         Some(row) => row.expires_ms().map_or(-1, |expiry| convert(expiry).max(0)),

@@ -82,7 +82,7 @@ fn scan(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Done {
     {
         let has_type = match &request.kind {
             None => true,
-            Some(kind) => match rows.find(&key, Read::Told)? {
+            Some(kind) => match rows.find(&key, Read::Returned)? {
                 Some(KeyRecord::String(_)) => is_keyword(kind, "string"),
                 Some(KeyRecord::Head(head)) => is_keyword(kind, type_name(&head.value)),
                 None => false,
@@ -106,7 +106,6 @@ pub(crate) fn random_key(rows: &mut dyn Rows, _: &[Bytes], out: &mut Replies) ->
 }
 
 /// Chooses uniformly among the keys of a scan's first pages.
-#[doc(hidden)]
 #[derive(Default)]
 pub struct RandomKey {
     pub chosen: Option<Bytes>,

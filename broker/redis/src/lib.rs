@@ -10,11 +10,9 @@ mod bitmaps;
 pub mod blocking;
 pub mod collection;
 pub mod commands;
-#[doc(hidden)]
 pub mod connections;
 mod elements;
 mod expiry;
-#[doc(hidden)]
 pub mod failure;
 pub mod flush;
 pub mod glob;
@@ -28,10 +26,8 @@ mod lcs;
 mod lists;
 mod long_double;
 pub mod lua;
-#[doc(hidden)]
 pub mod memory;
 pub mod number;
-#[doc(hidden)]
 pub mod parse;
 pub mod reply;
 pub mod rows;
@@ -51,6 +47,3 @@ pub mod subscriptions;
 mod tests;
 pub mod waiters;
 mod write_buffer;
-
-// Aliases kept for API compatibility.
-pub use {batch_rows as of_turn, import_order as arrival, server_commands as talk, subscriptions as hub};

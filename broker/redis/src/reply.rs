@@ -11,8 +11,6 @@ use crate::score;
 
 /// Maximum size of the reply to one command.
 pub const MAX_BYTES: usize = 32 << 20;
-// Alias kept for API compatibility.
-pub use MAX_BYTES as MOST_BYTES;
 
 /// A buffer of encoded replies.
 #[derive(Debug, Default)]
@@ -86,14 +84,12 @@ impl Replies {
     }
 
     /// Whether a reply reports an [unknown outcome](crate::failure).
-    #[doc(hidden)]
     #[inline]
     pub fn has_unknown_outcome(&self) -> bool {
         self.may_have_unknown_outcome && self.find_unknown_outcome().is_some()
     }
 
     /// Removes the first reply that reports an unknown outcome, and all later ones. Returns its message.
-    #[doc(hidden)]
     #[inline]
     pub fn cut_at_unknown_outcome(&mut self) -> Option<String> {
         let reply = self.may_have_unknown_outcome.then(|| self.find_unknown_outcome())??;

@@ -48,14 +48,14 @@ impl From<BatchPause> for Halt {
         match pause {
             // The whole command, script or transaction is routed again, or fails without effect.
             BatchPause::Refused(ref error) if is_temporary(error) => Halt::Pause(pause),
-            BatchPause::Refused(error) => Halt::Error(told(&error).into()),
+            BatchPause::Refused(error) => Halt::Error(error_message(&error).into()),
             pause => Halt::Pause(pause),
         }
     }
 }
 
 /// Formats a table error as a Redis error message, with its error code. The command must have had no effect.
-pub fn told(error: &Error) -> String {
+pub fn error_message(error: &Error) -> String {
     match error {
         Error::Full(_) => format!("OOM {error}"),
         _ if is_temporary(error) => not_executed(error),
@@ -67,7 +67,7 @@ pub fn told(error: &Error) -> String {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Read {
     /// A read that is only returned to the client, and need not be consistent with other reads.
-    Told,
+    Returned,
     /// A read that joins the read set: the batch is retried if the record changes before the commit.
     Rests,
     /// An untracked read of a record that only changes together with a record in the read set.
@@ -105,7 +105,6 @@ pub trait Rows {
         false
     }
     /// Whether the thread also serves connections. A slow script then stops with [`BatchPause::Full`].
-    #[doc(hidden)]
     fn is_inline(&self) -> bool {
         false
     }
@@ -155,7 +154,7 @@ impl dyn Rows + '_ {
         match (self.may_be_collection(key, mode)?, mode) {
             (false, _) => Ok(None),
             // The string and head lookups must be consistent with each other, so both are tracked.
-            (true, Read::Told) => self.find_stored(key, Read::Rests),
+            (true, Read::Returned) => self.find_stored(key, Read::Rests),
             (true, _) => Ok(self.read(&layout::head(key), mode)?.map(KeyRecord::Head)),
         }
     }
@@ -181,7 +180,7 @@ impl dyn Rows + '_ {
 
     /// Reads a string that is only returned to the client.
     pub(crate) fn get(&mut self, key: &Bytes) -> Result<Option<Row>, Halt> {
-        self.read_string(key, Read::Told)
+        self.read_string(key, Read::Returned)
     }
 
     /// Reads a string that a write depends on, and adds it to the read set.

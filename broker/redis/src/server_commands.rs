@@ -15,9 +15,6 @@ use super::reply::Replies;
 use super::rows::{Done, Halt};
 use super::strings::SYNTAX;
 
-// Alias kept for API compatibility.
-pub use ServerContext as Talker;
-
 /// The Redis version reported to clients, which use it to decide which commands to send.
 const VERSION: &str = "7.0.0";
 const MAX_CLIENT_NAME_BYTES: usize = 256;
@@ -32,12 +29,10 @@ pub struct Client {
     /// The selected database: a number or a table name.
     pub database: String,
     name: String,
-    #[doc(hidden)]
     pub details: ClientDetails,
 }
 
 /// What the gateway knows about a connection. It has nothing that changes with every command.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default)]
 pub struct ClientDetails {
     pub port: u16,

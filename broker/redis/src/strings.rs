@@ -20,7 +20,7 @@ pub(super) fn mget(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> Do
     let begin = out.len();
     out.array(args.len() - 1);
     for key in &args[1..] {
-        match rows.find(key, Read::Told)? {
+        match rows.find(key, Read::Returned)? {
             Some(KeyRecord::String(row)) => out.bulk(&row.value),
             _ => out.null(),
         }

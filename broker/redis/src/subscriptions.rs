@@ -12,9 +12,6 @@ use crate::memory::Charge;
 use crate::reply::Replies;
 use crate::rows::Done;
 
-// Alias kept for API compatibility.
-pub use Subscriptions as Hub;
-
 /// A subscriber whose backlog exceeds this size loses its messages.
 const MAX_UNREAD_BYTES: usize = 32 << 20;
 /// Limit on the total [`Source::charged_bytes`] of one connection's subscriptions.
@@ -187,7 +184,6 @@ impl Listener {
     }
 
     /// The numbers of channels and of patterns.
-    #[doc(hidden)]
     pub fn counts(&self) -> (usize, usize) {
         let patterns = self.names.range((Source::Pattern, Bytes::new())..).count();
         (self.count() - patterns, patterns)
@@ -240,7 +236,7 @@ impl Listener {
     }
 
     /// Waits for a message or wake-up that arrived after the previous call.
-    pub async fn rung(&self) {
+    pub async fn notified(&self) {
         self.inbox.notify.notified().await;
     }
 
@@ -250,7 +246,7 @@ impl Listener {
     }
 
     /// Appends the pending messages to `out`. Returns false if messages were lost to an overflow.
-    pub fn tell(&self, out: &mut Replies) -> bool {
+    pub fn deliver(&self, out: &mut Replies) -> bool {
         let Some(mut unread) = self.take_unread() else {
             return false;
         };

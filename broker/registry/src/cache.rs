@@ -11,8 +11,6 @@ use tokio::time::{Instant, sleep, timeout};
 use super::topic::{TopicError, TopicPosition};
 use super::{RETRY_BACKOFF, RETRY_TIMEOUT, Registry, store_error};
 
-const LOG_TARGET: &str = "broker::registry::known";
-
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
@@ -55,7 +53,7 @@ impl Registry {
             let this = self.clone();
             self.runtime.spawn(async move {
                 if let Err(refusal) = this.refresh().await {
-                    tracing::warn!(target: LOG_TARGET, %refusal, "cannot refresh the schema registry: validating values against the \
+                    tracing::warn!(%refusal, "cannot refresh the schema registry: validating values against the \
                         cached schemas");
                     // Without a pause, every produced batch would trigger a refresh and a log line.
                     sleep(MAX_RETRY_BACKOFF).await;

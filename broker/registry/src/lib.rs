@@ -42,7 +42,7 @@ use topic::{Topic, TopicError};
 pub use http::router;
 pub use schemas::registry::is_path;
 pub use topic::{AT_END, TOPIC, grow, is_ours};
-pub use values::{Demand, NotTaken};
+pub use values::{Demand, ValueRejection};
 
 /// How long a request is retried while the topic has no leader or writes conflict.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
@@ -110,7 +110,6 @@ impl Registry {
     }
 
     /// The broker's client of its own cluster.
-    #[doc(hidden)]
     pub fn internal_client(&self) -> &Arc<InternalClient> {
         &self.topic.internal_client
     }
@@ -216,7 +215,7 @@ impl Registry {
         // Logs the warnings, because serializers that register a schema do not show the response.
         let response: serde_json::Value = serde_json::from_str(&body).unwrap_or_default();
         if let Some(warnings) = response.get("warnings") {
-            tracing::warn!(target: "broker::registry", subject = change.subject, %warnings, "registered a schema change that may be unsafe");
+            tracing::warn!(subject = change.subject, %warnings, "registered a schema change that may be unsafe");
         }
         self.invalidate();
         body

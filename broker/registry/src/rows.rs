@@ -66,7 +66,7 @@ impl Schemas for Registry {
         })
     }
 
-    fn know_all(self: Arc<Self>) {
+    fn await_all_schemas(self: Arc<Self>) {
         // An error is reported later, to the reader that needs a missing schema.
         let _ = self.refresh_blocking();
     }
@@ -124,7 +124,6 @@ impl RowToEncode {
 
 impl Registry {
     /// The schemas that this node knows, and their parsed forms. With `must_refresh`, it first blocks until it has all.
-    #[doc(hidden)]
     pub fn snapshot(self: &Arc<Self>, must_refresh: bool) -> Result<(Arc<State>, &SchemaCache), String> {
         let cache = match must_refresh {
             true => self.refresh_blocking()?,

@@ -30,7 +30,7 @@ const MAX_MISSING_IDS: usize = 16;
 
 /// Why values were rejected.
 #[derive(Debug)]
-pub enum NotTaken {
+pub enum ValueRejection {
     /// The value at this index failed validation.
     Unfit(usize, ValueError),
     /// Validation is not possible right now, for this reason.
@@ -145,7 +145,7 @@ impl Registry {
     }
 
     /// Validates values. May block.
-    pub fn check<I>(self: &Arc<Self>, demand: Demand<'_>, values: impl Fn() -> I) -> Result<(), NotTaken>
+    pub fn check<I>(self: &Arc<Self>, demand: Demand<'_>, values: impl Fn() -> I) -> Result<(), ValueRejection>
     where
         I: Iterator<Item = Option<Bytes>>,
     {
@@ -163,10 +163,10 @@ impl Registry {
                 // While the registry is unavailable, producers can keep using cached schemas.
                 Err(reason) => Some(validate(&cache))
                     .filter(|checked| !lacks_schema(checked))
-                    .ok_or(NotTaken::NotYet(reason))?,
+                    .ok_or(ValueRejection::NotYet(reason))?,
             },
         };
-        checked.map_err(|(index, error)| NotTaken::Unfit(index, error))
+        checked.map_err(|(index, error)| ValueRejection::Unfit(index, error))
     }
 
     /// Whether the cache is recent enough to use, or cannot be refreshed anyway. Starts a background refresh if one is
@@ -201,11 +201,11 @@ impl Registry {
         let check = move || this.check(Demand::OfTopic(&name), || values.iter().cloned());
         match self.run_blocking(&self.value_permits, check).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(NotTaken::Unfit(index, error))) => Err(model::Error::invalid(format!(
+            Ok(Err(ValueRejection::Unfit(index, error))) => Err(model::Error::invalid(format!(
                 "{topic} accepts only values that match a schema (weir.schema.validation), and the row '{}' does not: {error}",
                 String::from_utf8_lossy(&writes[index].key)
             ))),
-            Ok(Err(NotTaken::NotYet(reason))) => Err(model::Error::Unavailable(reason)),
+            Ok(Err(ValueRejection::NotYet(reason))) => Err(model::Error::Unavailable(reason)),
             Err(error) => Err(model::Error::Unavailable(error.message)),
         }
     }

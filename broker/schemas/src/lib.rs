@@ -28,6 +28,3 @@ pub use schema::{Format, Invalid, MAX_SCHEMA_BYTES, Schema, Source};
 pub use validation_error::ValidationError;
 pub use wire::framed;
 pub use work_budget::WorkBudget;
-
-// Aliases that keep the released API compatible.
-pub use self::{ValidationError as Misfit, WorkBudget as Effort};

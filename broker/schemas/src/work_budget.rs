@@ -25,7 +25,7 @@ impl WorkBudget {
     }
 
     /// A small budget for processing `bytes` inline on a latency-sensitive thread.
-    pub fn little(bytes: usize) -> Self {
+    pub fn inline(bytes: usize) -> Self {
         WorkBudget(MAX_INLINE_STEPS.min(STEPS_PER_BYTE.0.saturating_mul(bytes as u64)))
     }
 

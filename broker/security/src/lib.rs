@@ -8,7 +8,6 @@
 
 pub mod acl;
 pub mod client;
-#[doc(hidden)]
 pub mod http_client;
 pub mod http_pool;
 mod identity;

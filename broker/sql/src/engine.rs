@@ -73,7 +73,6 @@ impl Engine {
     }
 
     /// Lets queries that exceed the memory budget spill to disk. Must be called before the first query.
-    #[doc(hidden)]
     pub fn with_spill_space(mut self, space: SpillSpace) -> Self {
         self.spill_space = Some(Arc::new(space));
         self
@@ -85,7 +84,6 @@ impl Engine {
     }
 
     /// Like [`Self::json`], but stops the query after its rows exceed `enough_bytes`.
-    #[doc(hidden)]
     pub async fn json_prefix(&self, source: Arc<dyn Source>, text: &str, enough_bytes: usize) -> Result<Vec<u8>> {
         let Ok([Statement::Query(query)]) = <[_; 1]>::try_from(Statement::split(text)?) else {
             return Err(Fault::Invalid

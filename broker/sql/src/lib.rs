@@ -34,9 +34,7 @@ mod tree;
 
 pub use engine::{Engine, Limits};
 pub use error::{Error, Fault, Result};
-#[doc(hidden)]
 pub use execute::SpillSpace;
-#[doc(hidden)]
 pub use source::PointReader;
 pub use source::{At, Chunks, Record, Records, SharedRows, Source, Topic, Wanted};
 pub use statement::MAX_QUERY_BYTES;

@@ -37,7 +37,6 @@ pub trait Source: Send + Sync + 'static {
     async fn read(&self, topic: &Topic, wanted: Wanted) -> Result<Chunks>;
 
     /// Reads the rows of a table that have exactly these keys.
-    #[doc(hidden)]
     async fn read_keys(&self, table: &Topic, keys: Vec<Bytes>) -> Result<Chunks> {
         let mut reads = Vec::new();
         for key in keys {
@@ -57,13 +56,11 @@ pub trait Source: Send + Sync + 'static {
 
     /// Reads rows by a condition or order that was planned for these [declared columns](Source::declared_columns). If they can
     /// change, a read that would use others must fail with [`Fault::Changed`](crate::Fault::Changed).
-    #[doc(hidden)]
     async fn read_as_declared(&self, table: &Topic, find: Box<Find>, _columns: &Columns) -> Result<Chunks> {
         self.read(table, Wanted::Rows(find)).await
     }
 
     /// Prepares repeated reads of a table with these declared columns, by key or else by `index`, which is bound to their types.
-    #[doc(hidden)]
     fn point_reader(
         self: Arc<Self>,
         _table: &Topic,
@@ -74,26 +71,22 @@ pub trait Source: Send + Sync + 'static {
     }
 
     /// The columns in the topic's settings. [`Source::read`] must compare and sort by their types.
-    #[doc(hidden)]
     fn declared_columns(&self, _topic: &Topic) -> Option<Arc<Columns>> {
         None
     }
 
     /// The columns of the registered schemas of the topic's values.
-    #[doc(hidden)]
     fn registered_columns(&self, _topic: &Topic) -> Option<Arc<Columns>> {
         None
     }
 
     /// The number of rows in a table, if it is available.
-    #[doc(hidden)]
     async fn row_count(&self, _table: &Topic) -> Option<u64> {
         None
     }
 
     /// A number that grows with each row that is written to a table, and includes all acknowledged writes. `None` if it is not
     /// cheaply available.
-    #[doc(hidden)]
     async fn version(&self, _table: &Topic) -> Option<u64> {
         None
     }
@@ -169,7 +162,6 @@ pub struct Topic {
 
 impl Topic {
     /// Whether both describe one table, and a plan for one is valid for the other.
-    #[doc(hidden)]
     pub fn is_same_table(&self, other: &Topic) -> bool {
         self.is_table
             && other.is_table

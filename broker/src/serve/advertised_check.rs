@@ -12,8 +12,6 @@ use security::Protocol;
 use tokio::net::lookup_host;
 use weir_config::HostPort;
 
-const LOG_TARGET: &str = "broker::serve::reachable";
-
 /// The default host name of a Docker or Podman container has this many hex digits.
 const CONTAINER_NAME_LEN: usize = 12;
 
@@ -75,7 +73,7 @@ pub(super) async fn warn_if_misconfigured(
             warning = other_cluster_warning(&address, cluster_id).await;
         }
         if let Some(why) = warning {
-            tracing::warn!(target: LOG_TARGET, "the advertised address is {address}, but {why}");
+            tracing::warn!("the advertised address is {address}, but {why}");
         }
     }
 }

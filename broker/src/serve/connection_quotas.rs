@@ -16,8 +16,6 @@ use weir_config::broker::NetworkConfig;
 use weir_network::connection::Service;
 use weir_network::server::{ConnectionQuotas, Server};
 
-const LOG_TARGET: &str = "broker::serve::quotas";
-
 /// A host in `max.connections.per.ip.overrides` cannot be resolved.
 #[derive(Debug, thiserror::Error)]
 #[error(
@@ -87,7 +85,7 @@ pub(super) async fn apply_changes<S: Service>(
         let mut quotas = without_overrides(&network);
         for (host, limit) in &network.max_connections_per_ip_overrides {
             if let Err(error) = add_override(&mut quotas, host, *limit).await {
-                tracing::warn!(target: LOG_TARGET, "{error}");
+                tracing::warn!("{error}");
             }
         }
         server.set_quotas(quotas);

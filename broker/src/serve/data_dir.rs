@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use node::dirs::{FurtherDirs, whole};
+use node::dirs::{SecondaryDirs, whole};
 use node::{Clock, META, Node, OpenNode, StartError, SystemClock, check_first, host_limits, topic_id};
 use storage::disk::{DirLock, Disk, LockError, RealDisk};
 use uuid::Uuid;
@@ -25,8 +25,8 @@ pub(super) fn reject_accidental_standalone(config: &BrokerConfig) -> Result<(), 
     if config.data_dir.join(META).exists() {
         return Ok(());
     }
-    let refusal = config.refusal_to_start_alone(&local_addresses);
-    refusal.map_or(Ok(()), |refusal| Err(ServeError::NotAlone(refusal)))
+    let refusal = config.standalone_start_error(&local_addresses);
+    refusal.map_or(Ok(()), |refusal| Err(ServeError::NotStandalone(refusal)))
 }
 
 /// Returns the addresses of `host` that belong to this machine, found by trying to bind them.
@@ -87,7 +87,7 @@ fn check_key_location(config: &BrokerConfig) -> Result<(), KeyError> {
     };
     let has_key = |dir: &PathBuf| Some(file.canonicalize().ok()?.starts_with(dir.canonicalize().ok()?));
     match config.further_dirs.iter().any(|dir| has_key(dir) == Some(true)) {
-        true => Err(KeyError::BesideTheData(file.clone())),
+        true => Err(KeyError::InsideDataDir(file.clone())),
         false => Ok(()),
     }
 }
@@ -151,7 +151,7 @@ pub(super) fn open_node(
         max_cached_bytes: config.node.log.write_caching_flush_bytes,
     };
     let extra_disks = filesystems[1..].iter().map(|&number| disks[number].clone());
-    let node = open.run_with(FurtherDirs {
+    let node = open.run_with(SecondaryDirs {
         dirs: config.further_dirs.iter().cloned().zip(extra_disks).collect(),
         cordoned: config.cordoned_at_start(),
         timeout_ms: config.settings().long("log.dir.failure.timeout.ms").unsigned_abs(),
@@ -159,7 +159,7 @@ pub(super) fn open_node(
     lock_extra_dirs(unmarked)?;
     node.set_snapshot_settings(SnapshotSettings::of(config.settings()));
     if cluster.is_none() {
-        node.check_alone()?;
+        node.check_standalone()?;
     }
     if syncs {
         const RING_SIZE_SETTING: &str = "weir.log.ring.bytes";
@@ -173,7 +173,7 @@ pub(super) fn open_node(
         {
             // Recovery reads each ring in full and keeps the unsynced part in memory, so this limit bounds recovery
             // time and memory.
-            node.let_rings_grow((storage::memory::total().unwrap_or(0) / 16).min(1 << 30) as u64);
+            node.set_ring_growth_limit((storage::memory::total().unwrap_or(0) / 16).min(1 << 30) as u64);
         }
     }
     Ok(node)

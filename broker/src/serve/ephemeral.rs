@@ -43,14 +43,14 @@ pub(super) struct EphemeralDir {
 /// The ephemeral directory cannot be created.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot create a directory for --ephemeral in {}: {source}: choose a writable one with --ephemeral=DIR", .dir.display())]
-pub struct NoFolder {
+pub struct TempDirError {
     dir: PathBuf,
     source: io::Error,
 }
 
 impl EphemeralDir {
     /// Creates the directory in `parent`. The default is a tmpfs with enough space, or else the temporary directory.
-    pub(super) fn create(parent: Option<&Path>) -> Result<Self, NoFolder> {
+    pub(super) fn create(parent: Option<&Path>) -> Result<Self, TempDirError> {
         let parents = match parent {
             Some(dir) => vec![dir.to_owned()],
             None => candidate_dirs(),
@@ -59,7 +59,7 @@ impl EphemeralDir {
         for dir in parents {
             match Self::create_in(&dir) {
                 Ok(folder) => return Ok(folder),
-                Err(source) => last_error = Some(NoFolder { dir, source }),
+                Err(source) => last_error = Some(TempDirError { dir, source }),
             }
         }
         Err(last_error.expect("there is always the directory for temporary files"))

@@ -33,7 +33,7 @@ pub enum ServeError {
     },
     /// The settings describe a multi-broker cluster, but this broker would start standalone.
     #[error("{0}")]
-    NotAlone(String),
+    NotStandalone(String),
     /// Settings that protect the data are missing.
     #[error(transparent)]
     Protection(#[from] MissingProtection),
@@ -57,7 +57,7 @@ pub enum ServeError {
     Audit(PathBuf, std::io::Error),
     /// The directory for `--ephemeral` cannot be created.
     #[error(transparent)]
-    Ephemeral(#[from] ephemeral::NoFolder),
+    Ephemeral(#[from] ephemeral::TempDirError),
     /// Another process has locked the data directory.
     #[error(transparent)]
     Lock(#[from] LockError),

@@ -7,15 +7,13 @@ use std::path::PathBuf;
 use node::META;
 use weir_config::BrokerConfig;
 
-const LOG_TARGET: &str = "broker::serve::private";
-
 /// Leaves an additional directory alone until it is initialized, because its disk may not be mounted.
 pub(super) fn restrict_log_dirs(config: &BrokerConfig) {
     let further = config.further_dirs.iter().filter(|dir| dir.join(META).exists());
     for dir in std::iter::once(&config.data_dir).chain(further) {
         if let Err(error) = node::restrict_permissions(dir) {
             let dir = dir.display();
-            tracing::warn!(target: LOG_TARGET, %error, "other users of this machine may be able to read the data: run `chmod -R go= {dir}`");
+            tracing::warn!(%error, "other users of this machine may be able to read the data: run `chmod -R go= {dir}`");
         }
     }
 }
@@ -31,7 +29,7 @@ pub(super) fn restrict_remote_store(folder: PathBuf) {
             && let Err(error) = fs::set_permissions(&folder, Permissions::from_mode(mode & !0o007))
         {
             let folder = folder.display();
-            tracing::warn!(target: LOG_TARGET, %error, "other users of this machine may be able to read the remote store: run `chmod o= {folder}`");
+            tracing::warn!(%error, "other users of this machine may be able to read the remote store: run `chmod o= {folder}`");
         }
     });
 }

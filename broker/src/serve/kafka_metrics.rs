@@ -65,7 +65,11 @@ impl Collector for KafkaCollector {
         let name = "kafka_controller_controllerstats_uncleanleaderelections_total";
         let help = "Unclean recoveries of partitions that this node made as controller.";
         out.counter(name, help, self.context.unclean_recoveries.load(Relaxed));
-        let offline = node.log_dirs().iter().filter(|dir| dir.why_offline().is_some()).count();
+        let offline = node
+            .log_dirs()
+            .iter()
+            .filter(|dir| dir.offline_reason().is_some())
+            .count();
         let help = "Log directories that are offline.";
         out.gauge("kafka_log_logmanager_offlinelogdirectorycount", help, offline);
         for name in [

@@ -12,8 +12,6 @@ use weir_network::authentication::{Authenticator, AuthenticatorError, PreAuthLim
 
 use super::listen::BoundListener;
 
-const LOG_TARGET: &str = "broker::serve::secure";
-
 /// The certificates and keys of each listener. They are read before the data directory is opened, which may take long.
 pub(super) struct TlsKeys(Vec<Option<tls::Server>>);
 
@@ -24,7 +22,7 @@ fn ignore_error_unless_controller_only<T>(
 ) -> Result<Option<T>, AuthenticatorError> {
     match result {
         Err(error) if !config.is_controller_only() => {
-            tracing::warn!(target: LOG_TARGET, "the peer port serves no admin clients (--bootstrap-controller): {error}");
+            tracing::warn!("the peer port serves no admin clients (--bootstrap-controller): {error}");
             Ok(None)
         }
         result => result.map(Some),
@@ -54,10 +52,9 @@ impl TlsKeys {
             let auth = auth.and_then(|tls| Authenticator::new(listener, tls, &credentials, &limits));
             all.extend(ignore_error_unless_controller_only(config, auth)?);
         }
-        for closed in all.iter().filter(|auth| auth.admits_nobody()) {
+        for closed in all.iter().filter(|auth| auth.lacks_credentials()) {
             let name = closed.name();
             tracing::warn!(
-                target: LOG_TARGET,
                 "no client can authenticate on listener {name} because there are no users: start with --admin-user"
             );
         }
@@ -82,7 +79,6 @@ pub(super) fn warn_of_open_ports(
     let open = exposed_unsecured_ports(config, &addresses, admin);
     if !open.is_empty() {
         tracing::warn!(
-            target: LOG_TARGET,
             "OPEN TO THE NETWORK: {}. See docs/security/overview.md to secure it",
             open.join("; ")
         );

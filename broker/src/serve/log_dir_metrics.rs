@@ -14,7 +14,7 @@ pub(super) fn collect(node: &Node, out: &mut TextWriter) {
     let mut dirs: Vec<_> = node.log_dirs().iter().map(|dir| (dir.whole_path(), dir)).collect();
     // Reports each path once, preferring the offline directory: a missing directory may have had the same path as a
     // current one.
-    dirs.sort_by_key(|(path, dir)| (path.clone(), dir.why_offline().is_none()));
+    dirs.sort_by_key(|(path, dir)| (path.clone(), dir.offline_reason().is_none()));
     dirs.dedup_by_key(|(path, _)| path.clone());
     let mut family = |name: &'static str, help: &str, value: &dyn Fn(&Arc<LogDir>) -> Option<u64>| {
         out.family(name, Kind::Gauge, help);
@@ -32,7 +32,7 @@ pub(super) fn collect(node: &Node, out: &mut TextWriter) {
         Some(dir.free_and_total().ok()?.1)
     });
     family("weir_log_dir_offline", "1 if the log directory is offline.", &|dir| {
-        Some(dir.why_offline().is_some().into())
+        Some(dir.offline_reason().is_some().into())
     });
     let help = "1 if the log directory is cordoned and gets no new partitions.";
     family("weir_log_dir_cordoned", help, &|dir| Some(node.is_cordoned(dir).into()));

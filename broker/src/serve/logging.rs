@@ -5,7 +5,7 @@ use std::io::IsTerminal;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::{EnvFilter, reload};
 use weir_cli::LogFormat;
-use weir_kafka::loggers::Loggers;
+use weir_kafka::loggers::{Loggers, filter_directives};
 
 use super::log_escaping;
 
@@ -62,7 +62,7 @@ fn parse(filter: &str) -> Result<EnvFilter, String> {
             "{unknown:?} is not a log level: use error, warn, info, debug, trace or off, or directives such as info,broker=debug"
         ));
     }
-    EnvFilter::try_new(filter).map_err(|error| format!("{filter:?} is not a log level: {error}"))
+    EnvFilter::try_new(filter_directives(filter)).map_err(|error| format!("{filter:?} is not a log level: {error}"))
 }
 
 #[cfg(test)]

@@ -19,7 +19,6 @@ use weir_kafka::api::Context;
 use weir_kafka::live_config::controller_settings;
 use weir_kafka::users;
 
-const LOG_TARGET: &str = "broker::serve::chores";
 const TASK_FAILED: &str = "a periodic maintenance task failed";
 const TABLE_TASK_FAILED: &str = "cannot delete expired rows or complete pending transactions";
 
@@ -130,7 +129,7 @@ async fn housekeep(node: Arc<Node>, coordinators: Arc<Coordinators>, mut shutdow
                 coordinators.housekeep();
             });
             if catch_unwind(pass).is_err() {
-                tracing::error!(target: LOG_TARGET, "housekeeping panicked");
+                tracing::error!("housekeeping panicked");
             }
             if stopped.recv_timeout(next.saturating_duration_since(Instant::now())) != Err(RecvTimeoutError::Timeout) {
                 return;
@@ -155,7 +154,7 @@ fn spawn_periodic<T: Send + Sync + 'static>(
         while timeout(period, shutdown.wait_for(|shutdown| *shutdown)).await.is_err() {
             let (target, task) = (target.clone(), task.clone());
             if let Err(error) = tokio::task::spawn_blocking(move || task(&target)).await {
-                tracing::error!(target: LOG_TARGET, %error, "{panic_message}");
+                tracing::error!(%error, "{panic_message}");
             }
         }
     })
@@ -175,7 +174,7 @@ async fn scrub(node: Arc<Node>, config: Arc<BrokerConfig>, mut shutdown: watch::
         let node = node.clone();
         let work = tokio::task::spawn_blocking(move || node.scrubber().run(budget, interval_ms));
         let bytes = work.await.unwrap_or_else(|error| {
-            tracing::error!(target: LOG_TARGET, %error, "the scrub failed");
+            tracing::error!(%error, "the scrub failed");
             budget
         });
         let pause = match bytes {

@@ -376,7 +376,7 @@ async fn serve(
 async fn transfer_leadership(node: &Arc<Node>) {
     let started = Instant::now();
     let mut demotions = node.begin_demotions();
-    let mut remaining = node.begin_hand_over();
+    let mut remaining = node.begin_leader_transfers();
     let mut has_transferred = false;
     while (node.hand_over(&mut remaining) || awaits_new_leaders(node)) && started.elapsed() < LEADER_TRANSFER_TIMEOUT {
         has_transferred = true;

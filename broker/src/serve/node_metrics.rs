@@ -70,7 +70,7 @@ impl NodeCollector {
         let help = "Corruptions found by the log cleaner.";
         out.counter("weir_cleaner_damages_total", help, load(&cleaner.damages));
         let ratio = |counter| load(counter) as f64 / 1e6;
-        let last_check_ms = load(&cleaner.last_look_ms);
+        let last_check_ms = load(&cleaner.last_search_ms);
         let since = self.node.clock().monotonic_ms().saturating_sub(last_check_ms);
         let help = "Highest dirty ratio of any compacted log.";
         out.gauge("weir_cleaner_max_dirty_ratio", help, ratio(&cleaner.max_dirty));
@@ -127,7 +127,7 @@ impl Collector for NodeCollector {
             p.reader().high_watermark().offset as f64
         });
         // A partition with a healthy log is still out of service if its coordinator cannot load it.
-        let damaged = self.node.troubled();
+        let damaged = self.node.faults();
         let closed = |topic: &str, not_serving: Vec<(i32, Service)>| {
             let is_counted = |index: i32| damaged.iter().any(|(name, _)| *name == format!("{topic}-{index}"));
             let is_closed =

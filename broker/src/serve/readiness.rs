@@ -7,7 +7,7 @@ use node::{FaultKind, Node, Partition, PartitionFault};
 use tables::Tables;
 use weir_coordinator::coordinator::{Coordinators, Service};
 use weir_coordinator::machine::Machine;
-use weir_gateways::admin_http::{Readiness, ReadinessReport, TroubledPartition};
+use weir_gateways::admin_http::{FaultyPartition, Readiness, ReadinessReport};
 
 use weir_coordinator::{group, share, transaction};
 
@@ -59,9 +59,9 @@ impl Readiness for NodeReadiness {
         let tolerates_leaderless =
             self.node.meta().place.is_some() && self.started.elapsed() >= STARTUP_GRACE && self.reaches_quorum();
         for partition in topics.partitions().chain([&metadata]) {
-            if let Some(PartitionFault { kind, reason }) = partition.trouble() {
+            if let Some(PartitionFault { kind, reason }) = partition.fault() {
                 let (topic, partition) = (partition.topic.to_string(), partition.id.partition);
-                report.troubled.push(TroubledPartition {
+                report.troubled.push(FaultyPartition {
                     word: fault_label(kind),
                     topic,
                     partition,
@@ -70,7 +70,7 @@ impl Readiness for NodeReadiness {
             } else if has_leader(partition) {
                 continue;
             } else if tolerates_leaderless {
-                report.troubled.push(TroubledPartition {
+                report.troubled.push(FaultyPartition {
                     word: "leaderless",
                     topic: partition.topic.to_string(),
                     partition: partition.id.partition,
@@ -81,7 +81,7 @@ impl Readiness for NodeReadiness {
             }
         }
         for closed in self.tables.iter().flat_map(|tables| tables.closed()) {
-            report.troubled.push(TroubledPartition {
+            report.troubled.push(FaultyPartition {
                 word: "table_closed",
                 topic: closed.topic,
                 partition: closed.partition,
@@ -116,7 +116,7 @@ fn fault_label(kind: FaultKind) -> &'static str {
 /// Reports coordinator partitions that are loading or closed. A partition already listed with a fault is not repeated.
 fn report_unready_coordinators<M: Machine>(report: &mut ReadinessReport, not_serving: Vec<(i32, Service)>) {
     for (partition, service) in not_serving {
-        let is_listed = |known: &TroubledPartition| known.topic == M::TOPIC && known.partition == partition;
+        let is_listed = |known: &FaultyPartition| known.topic == M::TOPIC && known.partition == partition;
         match service {
             Service::Serving | Service::Elsewhere => {}
             Service::Loading => {
@@ -124,7 +124,7 @@ fn report_unready_coordinators<M: Machine>(report: &mut ReadinessReport, not_ser
                 report.waiting_for = Some(what);
             }
             Service::Closed(_) if report.troubled.iter().any(is_listed) => {}
-            Service::Closed(reason) => report.troubled.push(TroubledPartition {
+            Service::Closed(reason) => report.troubled.push(FaultyPartition {
                 word: fault_label(FaultKind::Failed),
                 topic: M::TOPIC.to_owned(),
                 partition,

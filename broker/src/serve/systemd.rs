@@ -9,8 +9,6 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Arc;
 use std::time::Duration;
 
-const LOG_TARGET: &str = "broker::serve::notify";
-
 /// How often the startup timeout is extended while the logs are opening.
 const EXTEND_INTERVAL: Duration = Duration::from_secs(10);
 const TIMEOUT_EXTENSION: Duration = Duration::from_secs(60);
@@ -35,7 +33,7 @@ impl Notifier {
                 watchdog,
             }),
             Err(error) => {
-                tracing::warn!(target: LOG_TARGET, %error, socket = name, "cannot notify the service manager that the broker is ready");
+                tracing::warn!(%error, socket = name, "cannot notify the service manager that the broker is ready");
                 Arc::default()
             }
         }
@@ -56,7 +54,7 @@ impl Notifier {
         if let Some((socket, address)) = &self.socket
             && let Err(error) = socket.send_to_addr(message.as_bytes(), address)
         {
-            tracing::debug!(target: LOG_TARGET, %error, message, "cannot notify the service manager");
+            tracing::debug!(%error, message, "cannot notify the service manager");
         }
     }
 

@@ -16,8 +16,6 @@ use weir_view::{DERIVED_COLUMNS_SETTING, Declaration, PRECONDITION_FAILED, PRECO
 
 use super::{View, Views};
 
-const LOG_TARGET: &str = "broker::views::columns";
-
 /// How long a pull waits for an update.
 const MAX_PULL_DELAY: Duration = Duration::from_secs(2);
 const UPDATE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -68,7 +66,7 @@ impl Views {
                 // The other change will advance the metadata offset.
                 Err(error) if error.to_string().contains(PRECONDITION_FAILED) => last.inputs = inputs,
                 Err(error) => {
-                    tracing::warn!(target: LOG_TARGET, view = %name, %error, "cannot update the view's kv.columns");
+                    tracing::warn!(view = %name, %error, "cannot update the view's kv.columns");
                     last.failed_at = Some(Instant::now());
                 }
             }

@@ -42,7 +42,6 @@ const SUPERVISE_INTERVAL: Duration = Duration::from_millis(500);
 const MIN_SUPERVISE_PAUSE: Duration = Duration::from_millis(20);
 
 /// The views of one broker.
-#[doc(hidden)]
 pub struct Views {
     context: Arc<Context>,
     node: Arc<Node>,

@@ -225,7 +225,7 @@ impl Views {
         let unknown = |count: usize| freshness.min_offsets.iter().find(|(it, _)| *it as usize >= count);
         if freshness.fresh || unknown(source()?.partitions.len()).is_some() {
             // The source may have just gained partitions.
-            self.tables.know_newest().await?;
+            self.tables.await_latest_metadata().await?;
         }
         let topic = source()?;
         if let Some((partition, _)) = unknown(topic.partitions.len()) {

@@ -20,8 +20,6 @@ use super::source::checked_records;
 use super::stall::StallDetector;
 use super::{View, Views};
 
-const LOG_TARGET: &str = "broker::views::replica";
-
 /// How often a follower applies its log and checks whether it leads.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(100);
 /// The pause after a repeated failure.
@@ -152,7 +150,7 @@ pub(super) async fn run(views: Arc<Views>, replica: Arc<Replica>) {
         task.must_reload |= result.is_err();
         let mut pause = FOLLOW_INTERVAL;
         if let Err(problem) = result.unwrap_or_else(|_| Err("internal error: see the broker's log".to_owned())) {
-            tracing::debug!(target: LOG_TARGET, partition = %replica.partition, problem, "the view cannot continue; will retry");
+            tracing::debug!(partition = %replica.partition, problem, "the view cannot continue; will retry");
             replica.stall.lock().record_failure(problem, Instant::now());
             replica.note_halt(&views);
             if failed_at

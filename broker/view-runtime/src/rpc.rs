@@ -104,13 +104,13 @@ impl Views {
         // Also watch the broker's liveness, because a frozen broker keeps its connections open.
         let silent = async {
             tokio::time::sleep(2 * MAX_WAIT).await;
-            while self.node.is_known_to_run(broker) {
+            while self.node.is_known_alive(broker) {
                 tokio::time::sleep(MAX_WAIT / 4).await;
             }
         };
         // Dropping the set cancels the request.
         let (mut request, cluster) = (JoinSet::new(), cluster.clone());
-        request.spawn_on(async move { cluster.ask_views(broker, &bytes).await }, &self.runtime);
+        request.spawn_on(async move { cluster.call_views(broker, &bytes).await }, &self.runtime);
         tokio::select! {
             Some(Ok(response)) = request.join_next() => {
                 response.map_err(|error| format!("cannot reach broker {broker}: {error}"))

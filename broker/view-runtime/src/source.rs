@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Poll, Wake, Waker};
 
 use model::SkipReason;
-use node::metadata::decide::says_table;
+use node::metadata::decide::is_table_config;
 use node::metadata::image::ResourceType;
 use node::tiering::TieredRead;
 use node::{Isolation, Node, Partition, Visible};
@@ -79,7 +79,7 @@ impl Views {
         let partition = self.source_if_leader(view, index)?;
         await_read_index(&partition).await?;
         let visible = Visible::of(partition.reader());
-        let is_table = says_table(self.node.image().overrides(ResourceType::Topic, &partition.topic));
+        let is_table = is_table_config(self.node.image().overrides(ResourceType::Topic, &partition.topic));
         let end = if is_table { visible.committed } else { visible.stable };
         Ok(end.offset)
     }
@@ -238,7 +238,7 @@ impl Views {
             mapped.reserve(records.len() + records.len() / 4);
         }
         let (image, spec) = (self.node.image(), view.mapper.spec());
-        let is_table = says_table(image.overrides(ResourceType::Topic, &partition.topic));
+        let is_table = is_table_config(image.overrides(ResourceType::Topic, &partition.topic));
         // Other views read every record, and so can recover misplaced keys.
         let aggregates_table = is_table && spec.is_upsert && spec.definition.is_aggregate();
         let table = aggregates_table.then(|| Layout::of(&image, &partition.topic));
@@ -306,7 +306,9 @@ pub(super) fn checked_records<'b>(
 fn verify_batch_crc(partition: &Partition, header: &BatchHeader, batch: &[u8]) -> Result<(), BatchError> {
     verify_crc(batch, header).inspect_err(|error| {
         if header.base_offset >= partition.first_local_read() {
-            partition.reader().doubt(header.base_offset, &error.to_string());
+            partition
+                .reader()
+                .report_suspect(header.base_offset, &error.to_string());
         }
     })
 }

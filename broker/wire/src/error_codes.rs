@@ -18,7 +18,6 @@ pub fn error_name(code: i16) -> String {
 
 impl Response {
     /// Visits each error code other than 0, at any level. `version` is the request's. Neither allocates nor reads files.
-    #[doc(hidden)]
     pub fn for_each_error(&self, api: &ApiSpec, version: i16, visit: &mut dyn FnMut(i16)) {
         // Only ApiVersions responds to an unsupported version, with version 0.
         let version = if api.serves(version) { version } else { 0 };

@@ -153,7 +153,6 @@ impl FetchResponse {
 }
 
 /// Writes the node endpoints of a Fetch, ShareFetch or ShareAcknowledge response.
-#[doc(hidden)]
 pub fn write_endpoints(out: &mut Writer, endpoints: &[NodeEndpoint]) {
     out.structures(endpoints, |out, endpoint| {
         out.i32(endpoint.node_id);

@@ -19,7 +19,6 @@ pub mod versions;
 pub mod writer;
 
 pub use client::{reader, schema};
-#[doc(hidden)]
 pub use error_codes::error_name;
 pub use header::{HeaderError, RequestHeader};
 pub use reader::DecodeError;

@@ -16,7 +16,6 @@ impl Writer {
         Self { bytes, flexible }
     }
 
-    #[doc(hidden)]
     pub fn i8(&mut self, value: i8) {
         self.bytes.put_i8(value);
     }
@@ -61,14 +60,12 @@ impl Writer {
     }
 
     /// Writes bytes with their length.
-    #[doc(hidden)]
     pub fn byte_array(&mut self, value: &[u8]) {
         self.length(value.len());
         self.bytes.put_slice(value);
     }
 
     /// Writes an array; `write` encodes one element.
-    #[doc(hidden)]
     pub fn array<I>(&mut self, items: I, mut write: impl FnMut(&mut Self, I::Item))
     where
         I: IntoIterator<IntoIter: ExactSizeIterator>,
@@ -79,7 +76,6 @@ impl Writer {
     }
 
     /// Writes an array of structures, and ends each with an empty tagged field section.
-    #[doc(hidden)]
     pub fn structures<I>(&mut self, items: I, mut write: impl FnMut(&mut Self, I::Item))
     where
         I: IntoIterator<IntoIter: ExactSizeIterator>,
@@ -133,14 +129,12 @@ impl Writer {
     }
 
     /// Writes a tagged field section with exactly one field. The version must be flexible.
-    #[doc(hidden)]
     pub fn single_tagged_field(&mut self, tag: u32, write: impl FnOnce(&mut Self)) {
         self.unsigned_varint(1);
         self.tagged_field(tag, write);
     }
 
     /// Writes one field of a tagged field section whose count the caller has written.
-    #[doc(hidden)]
     pub fn tagged_field(&mut self, tag: u32, write: impl FnOnce(&mut Self)) {
         let mut field = Writer::new(BytesMut::new(), true);
         write(&mut field);

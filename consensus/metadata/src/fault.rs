@@ -10,9 +10,6 @@ use bytes::Bytes;
 use consensus::ReplicaError;
 use storage::disk::NoSpace;
 
-// Released names.
-pub use {FaultKind as TroubleKind, PartitionFault as Trouble};
-
 /// The tag of the fault field in DescribeLogDirs.
 pub const TAG: i32 = 10_001;
 /// The tag of the stray directory count in DescribeLogDirs.

@@ -52,12 +52,12 @@ pub const WEIR_VERSION: &str = "weir.version";
 /// level only with the first record that needs it, and can be downgraded until then.
 pub const WEIR: Feature = Feature::new(WEIR_VERSION, 0..=3);
 
-/// The error message if [`knows_security`] is false.
+/// The error message if [`supports_security`] is false.
 pub const NOT_UPGRADED: &str = "users, tokens, ACLs and quotas cannot be stored while the cluster may have nodes of an earlier \
                                 release: upgrade all nodes, then run `weir cluster upgrade`";
 
 /// Whether every node understands the records for users, tokens, ACLs and quotas.
-pub fn knows_security(image: &Image) -> bool {
+pub fn supports_security(image: &Image) -> bool {
     supports_level(image, 1)
 }
 
@@ -71,19 +71,16 @@ pub fn finalize() -> Record {
 }
 
 /// The record that sets `weir.version` to `level`.
-#[doc(hidden)]
 pub fn weir_version(level: i16) -> Record {
     Feature::new(WEIR_VERSION, 0..=level).at_max()
 }
 
 /// Whether every node understands this level of `weir.version`. A standalone broker raises its level on first use.
-#[doc(hidden)]
 pub fn supports_level(image: &Image, level: i16) -> bool {
     image.feature_level(WEIR_VERSION) >= level || is_standalone(image)
 }
 
 /// The level of `weir.version` that a topic setting needs, if that is 2 or more.
-#[doc(hidden)]
 pub fn level_of_setting(name: &str, value: &str) -> Option<i16> {
     match name {
         // Earlier releases would see only the local part of the topic.
@@ -108,7 +105,7 @@ pub fn has_level_2(image: &Image) -> bool {
 }
 
 /// Whether every node knows the feature levels and settings that Kafka 4.4 added.
-pub fn knows_kafka_4_4(image: &Image) -> bool {
+pub fn supports_kafka_4_4(image: &Image) -> bool {
     supports_level(image, 2)
 }
 

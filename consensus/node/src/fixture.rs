@@ -11,7 +11,7 @@ use storage::compression::Codec;
 use storage::disk::Disk;
 use storage::disk::simulated::SimulatedDisk;
 use storage::log::LogConfig;
-use storage::planted::Defect;
+use storage::planted::{Bug, plant};
 use storage::record_batch::{BatchBuilder, BatchHeader, ProduceRules, ProducedBatch};
 use uuid::Uuid;
 
@@ -203,13 +203,13 @@ fn settings(log: LogConfig) -> PartitionSettings {
     }
 }
 
-/// Asserts that `scenario` returns true normally, and returns false or panics with the defect injected.
-pub(crate) fn assert_detects(defect: Defect, scenario: impl Fn() -> bool) {
+/// Asserts that `scenario` returns true normally, and returns false or panics with the bug injected.
+pub(crate) fn assert_detects(bug: Bug, scenario: impl Fn() -> bool) {
     assert!(scenario());
-    Defect::plant(Some(defect));
+    plant(Some(bug));
     let passed = catch_unwind(AssertUnwindSafe(scenario)).unwrap_or(false);
-    Defect::plant(None);
-    assert!(!passed, "{defect:?} is not caught");
+    plant(None);
+    assert!(!passed, "{bug:?} is not caught");
 }
 
 /// A batch of one record without a key.

@@ -62,7 +62,7 @@ pub use store::partition::{Commit, Committed, Gate, LocalTopic, Partition, SeenF
 pub use store::ring::offline::{StoppedRing, read_rings};
 pub use store::ring::{RingCounters, RingSettings};
 pub use store::subscribers::Follower;
-pub use store::tasks::{Errand, Errands};
+pub use store::tasks::{BackgroundTask, TaskPool};
 pub use weir_metadata as metadata;
 pub use weir_metadata::fault;
 pub use weir_metadata::fault::{FaultKind, PartitionFault};
@@ -70,16 +70,12 @@ pub use weir_settings::{
     CatchUpRules, InSyncRules, Isolation, PartitionSettings, RowCheck, TopicSettings, host_limits,
 };
 
-// Released names.
-pub use fault as trouble;
-pub use {ClusterIdentity as Place, FaultKind as TroubleKind, LogLimiter as Repeats, PartitionFault as Trouble};
-
 /// The log directories of a node (`log.dirs`).
 pub mod dirs {
     pub use crate::data_dir::{roster, whole};
     pub use crate::metadata::image::config::are_all_named;
     pub use crate::node::dirs::moves::{Move, MoveError};
-    pub use crate::store::dirs::{FurtherDirs, LogDir, Space, names_dir};
+    pub use crate::store::dirs::{LogDir, SecondaryDirs, Space, names_dir};
 }
 
 /// Tiered storage: the part of a node's partitions that is in a remote store.
@@ -90,13 +86,11 @@ pub mod tiering {
 }
 
 /// Bytes, records and requests per topic.
-#[doc(hidden)]
 pub mod traffic {
     pub use crate::store::partition::traffic::{Counter, NodeTraffic, Sums, Traffic};
 }
 
 /// Detection of work that does not advance.
-#[doc(hidden)]
 pub mod watchdog {
     pub use crate::base::watchdog::{Pending, Stall, Task, Watchdog, Work};
     pub use crate::node::pending_work::Delays;
@@ -109,12 +103,7 @@ pub mod peers {
         QuorumMember, Session, Sessions, Source, StopImpact,
     };
     pub use crate::transport::{
-        Courier, Frame, KnownLeader, LENGTH, LeaderReport, Leaders, MAX_FRAME, Manifest, OfflineReplica, Outbox, Peers,
-    };
-
-    // Released names.
-    pub use {
-        ClusterStatus as Standing, LeaderReport as Led, LeaderTransfer as HandOver, NodeStatus as NodeStanding,
-        OfflineReplica as Stranded, PartitionStatus as PartitionStanding,
+        Frame, InlineSender, KnownLeader, LENGTH, LeaderReport, Leaders, MAX_FRAME, Manifest, OfflineReplica, Outbox,
+        Peers,
     };
 }

@@ -13,8 +13,6 @@ use storage::log::{HeaderWalk, LogPosition, LogReader, Segment, Step};
 use super::{CachedEntry, RaftLog, batch_entry, term_in, to_raft_entry};
 use crate::error::ReplicaError;
 
-const LOG_TARGET: &str = "consensus::raft_log::walk";
-
 /// Maximum entries per disk read for a lagging follower.
 const MAX_ENTRIES_PER_READ: u64 = 1024;
 
@@ -94,7 +92,7 @@ impl Scan {
                 match walk.step().map_err(unavailable)? {
                     Step::End => break,
                     Step::Bad { position, reason } => {
-                        self.reader.doubt(
+                        self.reader.report_suspect(
                             segment.base_offset(),
                             "cannot find the batches to send to another replica",
                         );
@@ -102,7 +100,7 @@ impl Scan {
                     }
                     // The batch CRC does not cover the base offset.
                     Step::Batch { position, header } if header.base_offset != end.offset => {
-                        self.reader.doubt(
+                        self.reader.report_suspect(
                             segment.base_offset(),
                             "a batch to send to another replica has an unexpected offset",
                         );
@@ -207,11 +205,11 @@ impl RaftLog {
                 Some(read.context)
             }
             Ok(_) => {
-                tracing::error!(target: LOG_TARGET, "the entries that a follower needs are missing");
+                tracing::error!("the entries that a follower needs are missing");
                 None
             }
             Err(error) => {
-                tracing::error!(target: LOG_TARGET, %error, "cannot read entries for a follower");
+                tracing::error!(%error, "cannot read entries for a follower");
                 None
             }
         }

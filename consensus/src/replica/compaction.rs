@@ -10,8 +10,6 @@ use storage::log::{LogError, Replacement};
 use super::Replica;
 use crate::error::ReplicaError;
 
-const LOG_TARGET: &str = "consensus::replica::clean";
-
 /// Whether the segments below an offset may be replaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Readiness {
@@ -36,7 +34,7 @@ impl Replica {
                 Ok(has_rolled) => has_rolled,
                 Err(error) if log.is_poisoned() => return Err(error.into()),
                 Err(error) => {
-                    tracing::warn!(target: LOG_TARGET, group = %core.group, %error, "cannot roll the active segment for max.compaction.lag.ms");
+                    tracing::warn!(group = %core.group, %error, "cannot roll the active segment for max.compaction.lag.ms");
                     false
                 }
             };
@@ -94,7 +92,7 @@ impl Replica {
             records.extend(is_start_new.then_some(Record::StartOffset { offset: start }));
             records.push(Record::Cleaned(replacement.cleaned()));
             if let Err(error) = core.append_to_journal(records) {
-                tracing::warn!(target: LOG_TARGET, group = %core.group, %error, "cannot record that a segment was compacted");
+                tracing::warn!(group = %core.group, %error, "cannot record that a segment was compacted");
                 core.invalidate_synced_mark();
                 return Ok(Readiness::Later);
             }

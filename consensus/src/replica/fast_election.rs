@@ -24,7 +24,7 @@ pub(super) struct FastElection {
 impl Replica {
     /// Starts a fast election because the leader has died or the group is new. The lowest `rank` campaigns first. The
     /// old leader's lease no longer blocks votes.
-    pub fn hasten_election(&mut self, rank: usize) {
+    pub fn start_fast_election(&mut self, rank: usize) {
         if let State::Up(core) = &mut self.state
             && core.node.raft.state == StateRole::Follower
         {

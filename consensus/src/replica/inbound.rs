@@ -15,8 +15,6 @@ use super::{Core, Replica};
 use crate::descriptor::Descriptor;
 use crate::error::ReplicaError;
 
-const LOG_TARGET: &str = "consensus::replica::peer";
-
 /// Maximum batches waiting for a journal sync or disk space. Beyond this the follower drops appends, and the leader
 /// resends them.
 const MAX_QUEUED_BATCHES: usize = 256;
@@ -75,7 +73,7 @@ impl Replica {
             let (from, from_leader) = (peer.message.from, is_leader_message(&peer.message));
             // A rejected message, e.g. from an unknown peer, changes nothing.
             if let Err(error) = core.step_loss_aware(peer.message) {
-                tracing::debug!(target: LOG_TARGET, group = %core.group, %error, "Raft rejected a message");
+                tracing::debug!(group = %core.group, %error, "Raft rejected a message");
             } else if from_leader && core.node.raft.leader_id == from {
                 core.on_leader_contact();
             }
@@ -143,7 +141,7 @@ impl Core {
         let message = &peer.message;
         let own = self.node.raft.id;
         if message.to != own {
-            tracing::debug!(target: LOG_TARGET, group = %self.group, to = message.to, own, "dropping a message addressed to a former member on this node");
+            tracing::debug!(group = %self.group, to = message.to, own, "dropping a message addressed to a former member on this node");
             return false;
         }
         let is_forbidden = match message.msg_type {
@@ -157,7 +155,7 @@ impl Core {
         let is_heartbeat = message.msg_type == MessageType::MsgHeartbeat && message.term >= self.node.raft.term;
         if is_heartbeat && message.commit > self.node.store().last_entry_index() {
             // Raft would panic: entries that this replica acknowledged to the leader are missing.
-            tracing::error!(target: LOG_TARGET, group = %self.group, commit = message.commit, "the leader's commit index is beyond the end of this replica's log");
+            tracing::error!(group = %self.group, commit = message.commit, "the leader's commit index is beyond the end of this replica's log");
             return false;
         }
         let is_full = self.queued.len() >= MAX_QUEUED_BATCHES || self.queued_bytes >= MAX_QUEUED_BYTES;
@@ -171,7 +169,7 @@ impl Core {
             let is_valid = entry.index == index && (1..=message.term).contains(&entry.term);
             let is_valid = is_valid && (is_batch(entry) || is_journal_entry(entry));
             if !is_valid {
-                tracing::warn!(target: LOG_TARGET, group = %self.group, index, from = message.from, "a peer sent an invalid entry");
+                tracing::warn!(group = %self.group, index, from = message.from, "a peer sent an invalid entry");
                 return false;
             }
             if !is_batch(entry) {
@@ -181,7 +179,7 @@ impl Core {
                 return false;
             };
             if !matches_descriptor(&descriptor, entry.term, bytes) {
-                tracing::warn!(target: LOG_TARGET, group = %self.group, index, from = message.from, "a peer sent a batch that does not match its entry");
+                tracing::warn!(group = %self.group, index, from = message.from, "a peer sent a batch that does not match its entry");
                 return false;
             }
             self.incoming.insert(index, bytes.clone());
@@ -232,7 +230,7 @@ impl Core {
             let appended = match log.append(&header, &queued.bytes, header.leader_epoch, queued.received_ms) {
                 Ok(appended) => appended,
                 Err(error @ (LogError::Full { .. } | LogError::Io { .. })) if !log.is_poisoned() => {
-                    tracing::debug!(target: LOG_TARGET, group = %self.group, %error, "a batch is waiting for the disk");
+                    tracing::debug!(group = %self.group, %error, "a batch is waiting for the disk");
                     self.write_failed = true;
                     self.anchor_if_rolled(before, index - 1);
                     break;
@@ -274,7 +272,7 @@ impl Core {
             let from = self.node.store().log.end().offset;
             if to.offset < from {
                 self.lower_synced_mark(index - 1, to)?;
-                tracing::info!(target: LOG_TARGET, group = %self.group, index, to = to.offset, from, "truncating entries that conflict with the leader's log");
+                tracing::info!(group = %self.group, index, to = to.offset, from, "truncating entries that conflict with the leader's log");
                 self.raft_log().log.truncate_to(to)?;
             }
         }

@@ -12,8 +12,6 @@ use crate::batch_end::BatchEnd;
 use crate::descriptor::Descriptor;
 use crate::error::{AppendError, ReplicaError};
 
-const LOG_TARGET: &str = "consensus::replica::lead";
-
 /// The outcome of a successful append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Append {
@@ -185,7 +183,7 @@ impl Core {
             SequenceError::TooManyProducers { .. } | SequenceError::TooManyProducersOnNode { .. },
         )) = check
         {
-            log.make_room_for_producer(now_ms);
+            log.evict_for_new_producer(now_ms);
             check = admit(log);
         }
         Ok(match check? {
@@ -221,7 +219,7 @@ impl Core {
         }
         let descriptor = Descriptor::of(&appended.header).encode();
         if let Err(error) = self.node.propose(Vec::new(), descriptor) {
-            tracing::debug!(target: LOG_TARGET, group = %self.group, %error, "Raft rejected a proposal");
+            tracing::debug!(group = %self.group, %error, "Raft rejected a proposal");
             self.raft_log()
                 .log
                 .truncate_to(appended.start)

@@ -477,7 +477,7 @@ impl Replica {
 
     /// Sets whether a new commit index is broadcast immediately. Sending it with the next append or heartbeat halves
     /// the messages.
-    pub fn set_tells_commits(&mut self, at_once: bool) {
+    pub fn set_broadcasts_commits(&mut self, at_once: bool) {
         if let State::Up(core) = &mut self.state {
             core.node.skip_bcast_commit(!at_once);
         }
@@ -490,7 +490,7 @@ impl Replica {
 
     /// Call after a failed filesystem sync. If the log has new directory entries that no flush has taken yet, no later
     /// sync can prove them durable, so this poisons the replica and returns `true`.
-    pub fn doubt_names(&mut self) -> bool {
+    pub fn mark_directory_unsynced(&mut self) -> bool {
         let has_new_files = matches!(&self.state, State::Up(core) if core.node.store().log.has_new_names());
         if has_new_files {
             self.poison("the filesystem sync failed, so new files may not be durable".to_string());
@@ -574,7 +574,7 @@ impl Replica {
         let result = catch_unwind(AssertUnwindSafe(|| step(core)))
             .unwrap_or_else(|panic| Err(ReplicaError::Panicked(panic_text(&*panic))));
         // A poisoned log fails the replica, even if the step succeeded.
-        let result = match core.node.store().log.why_poisoned() {
+        let result = match core.node.store().log.poison_reason() {
             Some(reason) if result.is_ok() => Err(ReplicaError::Poisoned(reason.to_owned())),
             _ => result,
         };

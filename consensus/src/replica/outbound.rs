@@ -155,7 +155,7 @@ impl Outbound {
                 let is_in_log =
                     (self.reader.first_uncleaned()..self.reader.end_offset()).contains(&descriptor.base_offset);
                 if is_in_log && self.reader.epoch_of(descriptor.base_offset) == Some(entry.term as i32) {
-                    self.reader.doubt(
+                    self.reader.report_suspect(
                         descriptor.base_offset,
                         "a batch to send to another replica has changed on disk",
                     );

@@ -72,7 +72,7 @@ impl Replica {
     }
 
     /// Whether this replica is the leader and only member, and has applied all entries of earlier terms.
-    pub fn leads_alone(&self) -> bool {
+    pub fn is_sole_leader(&self) -> bool {
         self.is_alone() && self.leadership.established_epoch().is_some()
     }
 }

@@ -4,7 +4,7 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use raft::{Ready, StateRole};
 use storage::journal::{Checkpoint, EntryKind, HardState, JournalPosition, RaftEntry, Record};
 use storage::log::LogPosition;
-use storage::planted::{Bug, Defect};
+use storage::planted::Bug;
 
 use super::inbound::is_batch;
 use super::membership::{encode_membership, strip_protobuf};
@@ -66,7 +66,7 @@ impl Core {
             self.track_cached_batches(last_batch);
         }
         let has_journal_entry = records.iter().any(|record| matches!(record, Record::Entry(_)));
-        if has_journal_entry && !self.is_sole_member() && !Bug::NoCommitBesideEntries.is_planted() {
+        if has_journal_entry && !self.is_sole_member() && !Bug::MembershipWithoutCommit.is_planted() {
             // A replica that restarts with a membership change in its log must know whether the previous change is
             // committed.
             self.journaled_commit = self.node.raft.raft_log.committed;
@@ -311,7 +311,7 @@ impl Core {
 
     fn checkpoint_up_to(&self, commit: u64, applied: u64) -> Record {
         let mut membership = self.encode_replicated_state();
-        if Defect::RemotePointerNotJournaled.is_planted() {
+        if Bug::RemotePointerNotJournaled.is_planted() {
             membership = encode_membership(&self.node.store().conf_state);
         }
         Record::Checkpoint(Checkpoint {

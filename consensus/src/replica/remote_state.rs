@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use raft::eraftpb::{Entry, EntryType};
-use storage::planted::Defect;
+use storage::planted::Bug;
 
 use super::membership::{decode_membership_prefix, encode_membership};
 use super::{Core, Replica, State};
@@ -94,7 +94,7 @@ impl Replica {
     pub fn propose_pointer(&mut self, epoch: i32, pointer: &[u8]) -> Result<(), AppendError> {
         assert!(POINTER_LEN.contains(&pointer.len()), "a pointer has an invalid length");
         if let State::Up(core) = &mut self.state {
-            if core.node.raft.term != epoch as u64 && !Defect::RemotePointerInLaterEpoch.is_planted() {
+            if core.node.raft.term != epoch as u64 && !Bug::RemotePointerInLaterEpoch.is_planted() {
                 return Err(AppendError::NotLeader);
             }
             core.check_can_propose()?;

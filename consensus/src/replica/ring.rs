@@ -5,7 +5,7 @@
 //! [`ReplicaFlush`](super::ReplicaFlush).
 
 use storage::log::{AppendedRange, LogPosition};
-use storage::planted::Defect;
+use storage::planted::Bug;
 use storage::ring::EntryHeader;
 
 use super::{Core, Durability, Replica, State};
@@ -61,7 +61,7 @@ impl Core {
     fn take_ring_flush(&self) -> Option<RingFlush> {
         let (raft_log, (index, durable)) = (self.node.store(), self.durable);
         let needs_journal = self.needs_journal_sync() || raft_log.has_journal_entry_above(index);
-        if self.durability != Durability::Synced || (needs_journal && !Defect::RingIgnoresJournalEntries.is_planted()) {
+        if self.durability != Durability::Synced || (needs_journal && !Bug::RingIgnoresJournalEntries.is_planted()) {
             return None;
         }
         Some(RingFlush {

@@ -7,13 +7,11 @@ use raft::StateRole;
 use storage::disk::DiskFile;
 use storage::journal::EpochStart;
 use storage::log::{LogPosition, LogReader, Outline};
-use storage::planted::Defect;
+use storage::planted::Bug;
 
 use super::membership::encode_membership;
 use super::{Core, Replica, State};
 use crate::error::ReplicaError;
-
-const LOG_TARGET: &str = "consensus::replica::offer";
 
 /// A snapshot: the committed log below an offset.
 #[derive(Debug, Clone)]
@@ -60,7 +58,6 @@ impl Replica {
     }
 
     /// Like [`Replica::offer`], but also on a follower. For a member that lacks older records.
-    #[doc(hidden)]
     pub fn offer_in_any_role(&mut self) -> Result<Option<Offer>, ReplicaError> {
         self.with_core(|core| Ok(core.offer()))
     }
@@ -89,12 +86,12 @@ impl Core {
         let (producers, producers_from) = match raft_log.log.producers_below(end) {
             Ok(producers) => producers,
             Err(error) => {
-                tracing::warn!(target: LOG_TARGET, group = %self.group, %error, "cannot offer the log to another replica yet");
+                tracing::warn!(group = %self.group, %error, "cannot offer the log to another replica yet");
                 return None;
             }
         };
         let mut members = self.encode_replicated_state();
-        if Defect::RemoteInstallWithoutPointer.is_planted() {
+        if Bug::RemoteInstallWithoutPointer.is_planted() {
             members = encode_membership(&raft_log.conf_state);
         }
         Some(Offer {

@@ -9,7 +9,6 @@ use raft::eraftpb::{Message, MessageType};
 use super::{Core, ELECTION_TICKS, Replica};
 use crate::error::ReplicaError;
 
-const LOG_TARGET: &str = "consensus::replica::patience";
 /// How long the commit index may stay ahead of the leader's persisted index.
 const LEADER_STALL_TICKS: usize = 3 * ELECTION_TICKS;
 /// How long a journal entry may stay uncommitted because followers with full disks drop the batches before it.
@@ -35,7 +34,6 @@ impl Replica {
     /// Call on a leader whose followers have full disks. If its uncommitted batches have long blocked an entry that may
     /// free space, a follower takes over without those batches. As in any change of leader, only writes
     /// with `acks=1` or 0 can be lost.
-    #[doc(hidden)]
     pub fn shed_backlog(&mut self) -> Result<(), ReplicaError> {
         self.with_core(|core| {
             core.stall_timeout.needs_successor = core.stall_timeout.blocked > BLOCKED_ENTRY_TIMEOUT_TICKS;
@@ -64,7 +62,7 @@ impl Core {
             eligible.map(|(&member, it)| (stall.successor != (raft.term, member), Reverse(it.matched), member));
         if let Some((_, Reverse(matched), member)) = ranked.max() {
             let entries = self.node.store().last_entry_index() - matched;
-            tracing::warn!(target: LOG_TARGET, group = %self.group, entries, "the followers' disks are full; stepping down without the uncommitted entries, so that space can be freed");
+            tracing::warn!(group = %self.group, entries, "the followers' disks are full; stepping down without the uncommitted entries, so that space can be freed");
             (stall.successor, stall.blocked) = ((raft.term, member), 0);
             self.node.raft.send_timeout_now(member);
         }
@@ -107,7 +105,7 @@ impl Core {
         );
         self.choose_successor();
         if self.stall_timeout.sync_lag > LEADER_STALL_TICKS {
-            tracing::warn!(target: LOG_TARGET, group = %self.group, "the leader's disk is stalled; stepping down so that the other replicas can continue");
+            tracing::warn!(group = %self.group, "the leader's disk is stalled; stepping down so that the other replicas can continue");
             self.resign();
         }
         if self.stall_timeout.leaderless > ELECTION_TICKS {

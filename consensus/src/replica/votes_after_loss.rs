@@ -14,8 +14,6 @@ use raft::eraftpb::{Message, MessageType};
 
 use super::Core;
 
-const LOG_TARGET: &str = "consensus::replica::doubt";
-
 /// The votes that a candidate has received in one election.
 #[derive(Debug, Default)]
 pub(super) struct VoteTally {
@@ -92,7 +90,7 @@ impl Core {
         if voters.all(|id| *id == raft.id || self.votes.granted.contains(id)) {
             if raft.state == StateRole::Candidate && self.may_lack_entries(self.cache.journaled.lost_in) {
                 let end = self.node.store().log.end().offset;
-                tracing::warn!(target: LOG_TARGET, group = %self.group, end, "elected the longest log after a power loss with write.caching; records after its end may be lost");
+                tracing::warn!(group = %self.group, end, "elected the longest log after a power loss with write.caching; records after its end may be lost");
             }
             let granted = std::mem::take(&mut self.votes.granted).into_iter();
             return granted.map(|from| Message { from, ..vote.clone() }).collect();

@@ -12,8 +12,6 @@ use storage::planted::Bug;
 use super::{Core, Durability, ELECTION_TICKS, Replica, State};
 use crate::raft_log::RaftLog;
 
-const LOG_TARGET: &str = "consensus::replica::caching";
-
 /// After this many ticks without a batch, a synced replica journals that caching is off, so a power loss implies no
 /// data loss.
 const IDLE_TICKS: usize = 5 * ELECTION_TICKS;
@@ -67,7 +65,7 @@ impl WriteCache {
             self.journaled.lost_in = self.journaled.lost_in.max(raft_log.term_at(last).unwrap_or(0));
         }
         // A leader relies on acknowledgements for its whole term, so force a new term.
-        if !Bug::LeaderNotToldOfLoss.is_planted() {
+        if !Bug::LossNotReportedToLeader.is_planted() {
             raft_log.hard_state.term += 1;
             raft_log.hard_state.vote = raft::INVALID_ID;
         }
@@ -155,7 +153,7 @@ impl Core {
         match self.journal.append(&[(self.group, Record::Caching(journaled))]) {
             Ok(position) => (self.cache.journaled, self.cache.journaled_at) = (journaled, position),
             Err(error) => {
-                tracing::debug!(target: LOG_TARGET, group = %self.group, %error, "cannot record the write caching state in the journal; will retry")
+                tracing::debug!(group = %self.group, %error, "cannot record the write caching state in the journal; will retry")
             }
         }
     }

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{BufMut, Bytes};
 use storage::journal::GroupId;
-use storage::planted::Defect;
+use storage::planted::Bug;
 
 use crate::codec::Encodable;
 use crate::{
@@ -91,7 +91,6 @@ impl Bucket {
     }
 
     /// See [`Store::replace_owner`].
-    #[doc(hidden)]
     pub async fn replace_owner(&self, expected: Option<&Owner>, new: &Owner) -> Result<(), RemoteError> {
         let reply = self.store.replace_owner(expected.cloned(), new.clone());
         self.meter_request(Operation::Put, OWNER, reply, |()| new.encode().len() as u64)
@@ -194,7 +193,7 @@ impl Bucket {
         for (block, index) in blocks.iter().zip(indexes) {
             let batches;
             (batches, rest) = rest.split_at(block.len as usize);
-            if crc32c::crc32c(batches) != block.crc && !Defect::RemoteChecksumIgnored.is_planted() {
+            if crc32c::crc32c(batches) != block.crc && !Bug::RemoteChecksumIgnored.is_planted() {
                 return Err(corrupt(index));
             }
             cpu.advance(batches.len());

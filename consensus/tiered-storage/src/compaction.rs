@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use storage::compaction::{CompactionConfig, Filter, Filtered, OffsetMap};
 use storage::log::waited_ms;
-use storage::planted::Defect;
+use storage::planted::Bug;
 use storage::record_batch::{BatchHeader, Records};
 use storage::txn_index::{Aborted, AbortedSet};
 
@@ -103,7 +103,6 @@ impl Compaction {
 
     /// Caps the tombstone expiry clock at `tombstone_ms`, and starts the retention of new tombstones no earlier than
     /// `wall_ms`.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_clocks(mut self, tombstone_ms: i64, wall_ms: i64) -> Self {
         self.tombstone_clocks = (
@@ -170,7 +169,7 @@ impl Compaction {
             }
             if segment.extent.end >= self.end {
                 self.rewritten_end = Some(-1);
-                if Defect::RemoteCompactionSkipsFront.is_planted() {
+                if Bug::RemoteCompactionSkipsFront.is_planted() {
                     self.rewritten_end = Some(manifest.clean_end);
                 }
                 break;

@@ -3,7 +3,7 @@
 //! Later manifests add only objects of later rounds, so garbage stays garbage, and a deposed leader may finish its deletes.
 
 use storage::journal::GroupId;
-use storage::planted::Defect;
+use storage::planted::Bug;
 
 use crate::bucket::MAX_DELETE_BATCH;
 use crate::{Bucket, Kind, Manifest, ObjectId, RemoteError};
@@ -27,7 +27,7 @@ impl Garbage {
     pub async fn find(bucket: &Bucket, group: GroupId, committed: &Manifest) -> Result<Self, RemoteError> {
         let mut ids = bucket.list_ids(group).await?;
         ids.retain(|id| {
-            id.round < committed.id.round || (*id != committed.id && Defect::RemoteSweepOfLaterRounds.is_planted())
+            id.round < committed.id.round || (*id != committed.id && Bug::RemoteSweepOfLaterRounds.is_planted())
         });
         ids.sort_unstable();
         // If a live object were listed twice, one copy would stay unmarked and be deleted.
@@ -36,7 +36,7 @@ impl Garbage {
         let mut mark = |id: &ObjectId| _ = ids.binary_search(id).map(|index| is_live[index] = true);
         for page in &committed.pages {
             let segments = match bucket.get_page(group, page).await {
-                Err(_) if Defect::RemoteSweepWithoutPage.is_planted() => Vec::new(),
+                Err(_) if Bug::RemoteSweepWithoutPage.is_planted() => Vec::new(),
                 segments => segments?,
             };
             mark(&page.id);

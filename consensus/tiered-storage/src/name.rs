@@ -1,7 +1,7 @@
 //! The names of objects.
 
 use storage::journal::GroupId;
-use storage::planted::Defect;
+use storage::planted::Bug;
 use uuid::Uuid;
 
 use crate::codec::{Encodable, Input, encode_fields};
@@ -55,7 +55,7 @@ impl ObjectId {
         match self.kind {
             Kind::Manifest => format!("{prefix}/manifest/{round}-{nonce:016x}"),
             Kind::Page => format!("{prefix}/data/{round}-{offset:020}-{nonce:016x}.page"),
-            Kind::Segment if Defect::RemoteNameWithoutRound.is_planted() => format!("{prefix}/data/{offset}"),
+            Kind::Segment if Bug::RemoteNameWithoutRound.is_planted() => format!("{prefix}/data/{offset}"),
             Kind::Segment => format!("{prefix}/data/{round}-{offset:020}-{nonce:016x}.segment"),
         }
     }

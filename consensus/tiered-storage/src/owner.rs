@@ -69,7 +69,6 @@ impl Owner {
 
     /// Checks the precondition of [`Store::replace_owner`](crate::Store::replace_owner). `stored` is empty if the
     /// object is missing.
-    #[doc(hidden)]
     pub fn check_replaces(&self, stored: &[u8], expected: Option<&Owner>) -> Result<(), String> {
         let found = Owner::decode(&String::from_utf8_lossy(stored)).ok();
         match [expected, Some(self)].contains(&found.as_ref()) {

@@ -22,7 +22,6 @@ pub trait Store: Send + Sync {
     fn put(&self, name: &str, bytes: Bytes) -> Reply<()>;
     /// Compare-and-set of the owner object; `None` expects it to be missing or corrupt. The default implementation
     /// writes unconditionally.
-    #[doc(hidden)]
     fn replace_owner(&self, _expected: Option<Owner>, new: Owner) -> Reply<()> {
         self.put(OWNER, new.encode().into())
     }

@@ -33,9 +33,3 @@ pub use address::{Address, TableAddress};
 pub use error::{Error, Result};
 pub use export::{Extent, Position, Sink, WriteOptions, WriteResult};
 pub use import::{PollRange, Source, Watermark, Watermarks, changed, count_missing};
-
-// Aliases that keep the released API compatible.
-pub use self::{
-    PollRange as Reach, TableAddress as Theirs, Watermark as Mark, Watermarks as Marks, WriteOptions as Writing,
-    WriteResult as Written,
-};

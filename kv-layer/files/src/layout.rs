@@ -71,13 +71,11 @@ impl Layout {
     }
 
     /// The `kv.columns` setting.
-    #[doc(hidden)]
     pub fn columns(&self) -> &Columns {
         &self.columns
     }
 
     /// The size of the largest batch that the topic accepts.
-    #[doc(hidden)]
     pub fn max_batch_bytes(&self) -> usize {
         self.most_bytes.min(self.segment_bytes)
     }

@@ -27,7 +27,6 @@ mod json;
 mod json_lines;
 mod layout;
 mod parquet;
-#[doc(hidden)]
 pub mod parquet_types;
 pub mod parquet_writer;
 mod records;
@@ -53,15 +52,11 @@ pub use import::{
     Destination, FileImport, ImportOptions, Importer, Positions, Read, copy_stream, read, read_with_types,
     untyped_columns,
 };
-#[doc(hidden)]
 pub use import::{Fallback, KeySpellings, SourceColumn};
 pub use layout::{Layout, Settings, has_schemas};
 pub use records::{RecordSpool, TopicRecord};
 pub use spool::{Row, Rows, Spool};
 pub use table_metadata::Origin;
-
-// Aliases that keep the released API compatible.
-pub use self::{ImportOptions as Reading, Importer as Intake, split as pieces};
 
 /// Exports rows to a file and returns their count. Skips records whose values are not valid rows of the table.
 pub fn write(rows: &mut Rows, origin: &Origin, format: Format, out: impl Write + Send) -> Result<u64> {

@@ -51,7 +51,6 @@ impl RecordSpool {
     }
 
     /// Gives a Parquet file the types that the topic's settings declare.
-    #[doc(hidden)]
     pub fn declare(&mut self, settings: &Settings) {
         self.columns = declared_columns(settings);
         self.columns.columns.retain(|it| !is_own(&it.name));

@@ -26,5 +26,4 @@ pub use catalog::Catalog;
 pub use error::{Error, Result};
 pub use rows::Declared;
 pub use values::Values;
-#[doc(hidden)]
 pub use values::load_registry;

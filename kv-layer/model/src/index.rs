@@ -63,7 +63,6 @@ impl Index {
     }
 
     /// The implicit index of a declared primary key: see [`Index::omits`].
-    #[doc(hidden)]
     pub fn primary_key(columns: &Columns) -> Option<Self> {
         (!columns.key.is_empty()).then(|| Index {
             is_primary_key: true,
@@ -71,13 +70,11 @@ impl Index {
         })
     }
 
-    #[doc(hidden)]
     pub fn is_primary_key(&self) -> bool {
         self.is_primary_key
     }
 
     /// This index, sorted by the declared types. It serves conditions that are bound to them.
-    #[doc(hidden)]
     pub fn typed(&self, columns: &Columns) -> Self {
         let bind = |field: &FieldPath| {
             if self.is_text {
@@ -93,7 +90,6 @@ impl Index {
     }
 
     /// What the entries depend on besides the index's text. Empty if it has no typed field.
-    #[doc(hidden)]
     pub fn collations(&self) -> String {
         let typed = self
             .fields
@@ -103,7 +99,6 @@ impl Index {
     }
 
     /// Identifies a unique constraint between nodes. Equal ids mean equal [`Index::values`]. Without typed fields, it is the name.
-    #[doc(hidden)]
     pub fn constraint_id(&self) -> String {
         format!("{}{}", self.clone().plain(), self.collations().replace('\n', ", "))
     }

@@ -2,7 +2,6 @@
 //! partitioning, conditions and queries, sort order, watch events, and errors. This crate does no I/O.
 
 #![forbid(unsafe_code)]
-#![warn(missing_docs)]
 
 /// Returns an [`Error::Invalid`] with a formatted message.
 macro_rules! bail {
@@ -10,7 +9,6 @@ macro_rules! bail {
 }
 
 mod aggregate;
-#[doc(hidden)]
 pub mod columns;
 mod condition;
 mod cursor;
@@ -19,9 +17,7 @@ mod error;
 mod error_json;
 mod full_text;
 mod index;
-#[doc(hidden)]
 pub mod instant;
-#[doc(hidden)]
 pub mod json;
 mod key;
 mod key_fields;
@@ -36,10 +32,8 @@ mod revision;
 mod row;
 mod row_json;
 mod skip_reason;
-#[doc(hidden)]
 pub mod text_encoding;
 mod typed;
-#[doc(hidden)]
 pub mod unavailable;
 mod watch;
 mod watch_filter;
@@ -67,9 +61,3 @@ pub use skip_reason::{MIN_EXPIRY_MS, SkipReason, expiry_of_header};
 pub use watch::{Change, From, WatchPlace};
 pub use watch_filter::WatchFilter;
 pub use watch_group::check_group;
-
-// Aliases that keep the released API's names working.
-pub use self::{
-    PredicateRead as Searched, QuerySnapshot as Seen, SearchTerms as Sought, TermStatistics as Census,
-    WatchFilter as Sieve,
-};

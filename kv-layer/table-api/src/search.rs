@@ -214,7 +214,6 @@ impl Search {
     }
 
     /// Whether the query asks for the table's declared columns instead of rows.
-    #[doc(hidden)]
     pub fn is_for_columns(&self) -> bool {
         matches!(&self.params[..], [(name, _)] if name == "columns")
     }

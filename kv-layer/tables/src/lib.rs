@@ -41,14 +41,13 @@ mod write;
 
 pub use catalog::{
     ClosedTable, Controller, Cover, Definition, IndexCheck, PartitionSet, Preference, Route, Setup, TableSpec, Tables,
-    register_alone,
+    register_standalone,
 };
 pub use catalog::{Freshness, ViewMemory, ViewProblem, ViewService};
 pub use model::{
-    AsStored, Change, Commit, End, Entry, Find, From, KvRow, Matcher, Page, Precondition, RowWrite, Searched, Seen,
-    Shape, Values, WatchPlace, sum,
+    AsStored, Change, Commit, End, Entry, Find, From, KvRow, Matcher, Page, Precondition, RowWrite, Shape, Values,
+    WatchPlace, sum,
 };
-#[doc(hidden)]
 pub use query::PointReader;
 pub use query::{Keys, Matches, merge_pages};
 pub use runtime::{Task, block_on, yield_now};
@@ -56,14 +55,11 @@ pub use store::{ACCEPT_LOSS, LossCheck, take_accept_loss};
 pub use store::{
     Decided, EarlierAttempt, Layout, MAX_BYTES_TOGETHER, MAX_KEY_BYTES, Memory, OnlyIf, Outcome, ReadSet, Row,
     SECRET_LEN, SchemaError, Schemas, UniqueState, UniqueValues, ValueCheck, Write, WriteId, check_change,
-    check_list_indexes, check_partitions, check_settings, says_end,
+    check_list_indexes, check_partitions, check_settings, has_valid_expiry,
 };
 pub use store::{RowBlock, VIEW_CHECKPOINT_KEY, VIEW_SETTING, check_view_change, is_view, view_is_read_only};
-#[doc(hidden)]
 pub use store::{VIEW_OWNER_SETTINGS, redact_view_reason};
-#[doc(hidden)]
 pub use store::{columns_of, enforced_columns};
-#[doc(hidden)]
 pub use table::TOO_FEW_REPLICAS;
 pub use table::{Network, RpcError, Scan, Search, Table, Walk};
 pub use topic::{
@@ -72,11 +68,3 @@ pub use topic::{
 };
 pub use transaction::{COMMIT_HEADER, Decision, DecisionPart};
 pub use write::skip_reused_offsets;
-
-// Released names.
-pub use {
-    BatchMark as TurnMark, BatchPause as TurnPause, CommandBatch as Turn, DeclaredIndexes as GivenTo,
-    EarlierAttempt as Earlier, LedPartitions as LedNow, MAX_BYTES_TOGETHER as MOST_BYTES_TOGETHER, ReadSet as RestsOn,
-    Route as ServedAt, RpcError as Lost, SchemaError as Unread, Snapshot as Moment, TableSpec as Made, WriteId as Once,
-    yield_now as breathe,
-};

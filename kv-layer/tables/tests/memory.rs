@@ -83,7 +83,7 @@ impl Database {
         let node = open.run().unwrap();
         let threads = NodeThreads::start(&node).unwrap();
         let tables = Arc::new(Tables::new(node.clone(), &config));
-        tables::register_alone(&node).unwrap();
+        tables::register_standalone(&node).unwrap();
         Database {
             tables,
             clock,

@@ -1,7 +1,7 @@
 //! In-memory full-text indexes, built on tantivy.
 //!
 //! This crate starts no threads and does no I/O. Segments are immutable: a [`Builder`] creates a [`Segment`], and a
-//! [`Shelf`] merges segments into new ones. Searches therefore need no lock, and the caller can persist a segment as
+//! [`SegmentSet`] merges segments into new ones. Searches therefore need no lock, and the caller can persist a segment as
 //! bytes. Tokenization and scoring live in the `model` crate, because searches without an index must give the same
 //! results.
 
@@ -14,7 +14,7 @@ mod segment_set;
 mod tests;
 
 pub use segment::{Builder, Mark, Segment};
-pub use segment_set::Shelf;
+pub use segment_set::SegmentSet;
 
 use model::Error;
 

@@ -19,16 +19,16 @@ const PURGE_AT_ONE_DEAD_ROW_IN: usize = 4;
 
 /// The segments of one index, large ones first. A clone is a snapshot that shares them.
 #[derive(Clone, Default)]
-pub struct Shelf {
+pub struct SegmentSet {
     segments: Vec<Arc<Segment>>,
     /// The number of records applied since the last check for dead rows.
     since_purge: usize,
 }
 
-impl Shelf {
+impl SegmentSet {
     /// Wraps existing segments, which may contain any number of dead rows.
     pub fn of(segments: Vec<Segment>) -> Self {
-        Shelf {
+        SegmentSet {
             segments: segments.into_iter().map(Arc::new).collect(),
             since_purge: usize::MAX,
         }

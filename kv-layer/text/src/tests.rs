@@ -14,7 +14,7 @@ fn is_live(rows: &Rows, mark: &Mark) -> bool {
     rows.get(&mark.key[0]).is_some_and(|(offset, _)| *offset == mark.offset)
 }
 
-fn write(shelf: &mut Shelf, rows: &mut Rows, offset: &mut i64, writes: Vec<(u8, String)>) {
+fn write(shelf: &mut SegmentSet, rows: &mut Rows, offset: &mut i64, writes: Vec<(u8, String)>) {
     let (mut builder, records) = (Builder::default(), writes.len());
     for (key, text) in writes {
         *offset += 1;
@@ -38,11 +38,11 @@ proptest! {
         steps in prop::collection::vec(prop::collection::vec((any::<u8>(), "([a-dÄ] ){0,6}"), 0..200), 1..9),
         words in "([a-e] ){0,3}",
     ) {
-        let (mut shelf, mut rows, mut offset) = (Shelf::default(), Rows::new(), 0);
+        let (mut shelf, mut rows, mut offset) = (SegmentSet::default(), Rows::new(), 0);
         steps.into_iter().for_each(|writes| write(&mut shelf, &mut rows, &mut offset, writes));
         let sought = SearchTerms::of(&format!("a matches '{words}'").parse().unwrap()).unwrap();
         let again = shelf.segments().iter().map(|it| Segment::from_bytes(&it.to_bytes().unwrap()).unwrap());
-        let (shelf, mut census, mut found) = (Shelf::of(again.collect()), TermStatistics::new(&sought), Vec::new());
+        let (shelf, mut census, mut found) = (SegmentSet::of(again.collect()), TermStatistics::new(&sought), Vec::new());
         shelf.segments().iter().for_each(|it| it.count(&sought.words, &mut census).unwrap());
         let weights = census.weights();
         for segment in shelf.segments() {
@@ -60,7 +60,7 @@ proptest! {
 
 #[test]
 fn merges_bound_segment_count_and_drop_dead_rows() {
-    let (mut shelf, mut rows, mut offset) = (Shelf::default(), Rows::new(), 0);
+    let (mut shelf, mut rows, mut offset) = (SegmentSet::default(), Rows::new(), 0);
     for key in 0..60 {
         write(&mut shelf, &mut rows, &mut offset, vec![(key, "tea".to_owned())]);
         assert!(shelf.segments().len() < 6);

@@ -27,7 +27,6 @@ pub struct Declaration {
 
 impl Mapper {
     /// The columns and key fields in the schemas of all records that were mapped so far.
-    #[doc(hidden)]
     pub fn seen_columns(&self) -> Columns {
         self.decoder().columns()
     }

@@ -39,19 +39,14 @@ mod writer;
 
 pub use change::{Change, ChangeKind, FormatError, decode_shares, encode_shares};
 pub use checkpoint::{AwaitedSchema, CHECKPOINT_KEY, Checkpoint, Position, Skip, Stop};
-#[doc(hidden)]
 pub use declaration::{DERIVED_COLUMNS_SETTING, Declaration, PRECONDITION_FAILED, PRECONDITION_PREFIX};
 pub use definition::{Definition, DefinitionError, Envelope, Format, OnError, RESUME_SETTING, SETTING};
 pub use description::{Description, PartitionDescription, PartitionStatus, ViewState};
 pub use mapper::{DecodeError, Mapper, Paused, SourceRecord, Target};
-#[doc(hidden)]
 pub use sample::{Preview, Sample};
 pub use share::{Loss, MappedBatch, Share, ShareBuilder, SourceBounds};
-#[doc(hidden)]
 pub use spec::Spec;
-#[doc(hidden)]
 pub use stamp::source_timestamp;
 pub use state::{STATE_HEADER, State, ViewRecord};
-#[doc(hidden)]
 pub use state::{STATE_KEY_PREFIX, is_reserved_key};
 pub use writer::{Batch, FoldContext, Writer};

@@ -116,7 +116,6 @@ impl Mapper {
     }
 
     /// Like [`Self::new`], with the options of version 2.
-    #[doc(hidden)]
     pub fn from_spec(spec: Spec, keys: KeyFormat, partitions: i32) -> Result<Self, DefinitionError> {
         assert!(partitions > 0, "a topic has a partition");
         let definition = &spec.definition;
@@ -153,7 +152,6 @@ impl Mapper {
         &self.spec.definition
     }
 
-    #[doc(hidden)]
     pub fn spec(&self) -> &Spec {
         &self.spec
     }
@@ -217,7 +215,6 @@ impl Mapper {
     }
 
     /// Reports a record whose key its table skips. It leaves alone the row that this key may have in another partition.
-    #[doc(hidden)]
     pub fn skip(&self, record: &SourceRecord<'_>, reason: SkipReason, batch: &mut MappedBatch) {
         if record.value.is_some() && !record.key.is_some_and(crate::is_reserved_key) {
             let reason = format!("the source table skips it: {}", reason.problem());

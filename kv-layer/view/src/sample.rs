@@ -157,7 +157,6 @@ impl Sample<'_> {
 
 impl Definition {
     /// The source's fields that a valid definition reads.
-    #[doc(hidden)]
     pub fn fields(&self) -> Vec<FieldPath> {
         let lists = [&self.key, &self.group_by, &self.sum, &self.avg, &self.min, &self.max];
         let named = lists.into_iter().flatten().chain(&self.time_field);

@@ -118,7 +118,6 @@ impl State {
     }
 
     /// Like [`Self::new`], for a view of any version.
-    #[doc(hidden)]
     pub fn for_view(mapper: &Mapper, seed: u64) -> Self {
         let mut state = State::new(mapper.definition().is_aggregate(), seed);
         state.keeps_entries = mapper.keeps_entries;
@@ -138,7 +137,6 @@ impl State {
     }
 
     /// Like [`Self::apply`], and keeps the record's offset for [`Self::state_record_offset`].
-    #[doc(hidden)]
     pub fn apply_at(&mut self, record: ViewRecord<'_>, offset: i64, appended_ms: i64) -> Result<(), FormatError> {
         let header = || {
             let missing = || FormatError("a record was not written by the view".to_owned());
@@ -169,7 +167,6 @@ impl State {
     }
 
     /// The offset of the current state record with this key. The table does not index such records.
-    #[doc(hidden)]
     pub fn state_record_offset(&self, key: &[u8]) -> Option<i64> {
         unpack_entry(self.entries.get(key.strip_prefix(STATE_KEY_PREFIX)?)?).0
     }

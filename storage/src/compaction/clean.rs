@@ -57,7 +57,7 @@ pub enum CleanError {
     Log(#[from] LogError),
     /// The directory sync failed, so its entries may not be durable.
     #[error("the partition directory could not be synced: {0}")]
-    NamesInDoubt(LogError),
+    DirectoryUnsynced(LogError),
     /// A batch has a valid CRC but cannot be parsed.
     #[error("cannot read the batch at offset {offset}: {source}")]
     Batch { offset: i64, source: BatchError },
@@ -234,7 +234,7 @@ impl Clean {
 
     fn aborted_txns_in_segment(&self, index: usize) -> Result<AbortedSet, LogError> {
         let (from, until) = (self.segments[index].base_offset(), self.segment_end(index));
-        Ok(AbortedSet::new(self.reader.aborted_among(
+        Ok(AbortedSet::new(self.reader.aborted_in_range(
             &self.all_segments,
             from,
             until,
@@ -455,7 +455,7 @@ impl Clean {
                 if chunk.is_empty() {
                     break;
                 }
-                std::hint::black_box(map.bring_near(chunk.iter().filter_map(|(_, key)| *key)));
+                std::hint::black_box(map.prefetch_slots(chunk.iter().filter_map(|(_, key)| *key)));
                 for &(offset, key) in &chunk {
                     if key.is_some_and(|key| !map.insert(key, offset)) {
                         return Ok(false);

@@ -75,7 +75,7 @@ impl OffsetMap {
     /// Prefetches the slots of `keys`, so that their CPU cache misses overlap. The return value only keeps the loads
     /// from being optimized away.
     #[inline]
-    pub fn bring_near(&self, keys: impl Iterator<Item = KeyHash>) -> u64 {
+    pub fn prefetch_slots(&self, keys: impl Iterator<Item = KeyHash>) -> u64 {
         keys.map(|key| {
             let slots = &self.shards[self.shard_of(key)].slots;
             slots[home_slot(slots, key)][2]

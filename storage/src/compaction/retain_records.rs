@@ -214,7 +214,7 @@ impl<'a> Filter<'a> {
             if chunk.is_empty() {
                 return Ok(summary);
             }
-            std::hint::black_box(self.map.bring_near(chunk.iter().filter_map(|(_, key)| *key)));
+            std::hint::black_box(self.map.prefetch_slots(chunk.iter().filter_map(|(_, key)| *key)));
             for (record, key) in &chunk {
                 let offset = header.base_offset + i64::from(record.offset_delta);
                 if !is_control && !self.should_retain(record, *key, offset, is_past_horizon) {

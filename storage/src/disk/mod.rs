@@ -52,13 +52,9 @@ use rustix::io::Errno;
 pub use descriptors::is_out_of_descriptors;
 pub use lock::{DirLock, LOCK_FILE, LockError};
 pub use no_space::NoSpace;
-#[doc(hidden)]
 pub use page_cache::read_into_cache;
 pub use real::RealDisk;
 pub use simulated::SimulatedDisk;
-
-// Alias kept for API compatibility.
-pub use NoSpace as NoRoom;
 
 /// A directory tree on which Weir keeps its data.
 pub trait Disk: Send + Sync + fmt::Debug + 'static {
@@ -259,7 +255,7 @@ pub fn read_file(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
 pub fn replace_file(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<()> {
     let dir = path.parent().unwrap_or(Path::new("."));
     let temporary = path.with_added_extension("tmp");
-    remove_if_there(disk, &temporary)?;
+    remove_if_exists(disk, &temporary)?;
     let file = disk.create(&temporary)?;
     write_all_at(&*file, &[content], 0)?;
     file.sync_data()?;
@@ -268,7 +264,7 @@ pub fn replace_file(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<
 }
 
 /// Removes a file. A missing file is not an error.
-pub fn remove_if_there(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+pub fn remove_if_exists(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     match disk.remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed,

@@ -243,19 +243,19 @@ impl Journal {
         JournalPosition(self.state.lock().synced)
     }
 
-    /// Whether a non-lazy append, or one promoted by [`Self::hurry`], is still unsynced.
+    /// Whether a non-lazy append, or one promoted by [`Self::expedite`], is still unsynced.
     pub fn needs_sync(&self) -> bool {
         let state = self.state.lock();
         state.urgent_end > state.synced
     }
 
     /// Promotes all lazy appends so far, so that they count for [`Self::needs_sync`].
-    pub fn hurry(&self) {
+    pub fn expedite(&self) {
         let mut state = self.state.lock();
         state.urgent_end = state.written_position();
     }
 
-    /// The `now_ms` of the oldest unsynced lazy append. The journal's owner calls [`Self::hurry`] a second later.
+    /// The `now_ms` of the oldest unsynced lazy append. The journal's owner calls [`Self::expedite`] a second later.
     pub fn lazy_since(&self) -> Option<u64> {
         let state = self.state.lock();
         state.lazy_in_sync.or(state.lazy_since)

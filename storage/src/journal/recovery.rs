@@ -10,7 +10,7 @@ use super::frame::{self, FILE_HEADER_LEN, FRAME_HEADER_LEN, HeaderStatus};
 use super::group_state::JournalImage;
 use super::record::NodeRecord;
 use super::{Journal, OpenFile, RecoveredJournal, State};
-use crate::disk::{Disk, DiskFile, remove_if_there, write_all_at};
+use crate::disk::{Disk, DiskFile, remove_if_exists, write_all_at};
 
 const DIRECTORY: &str = "journal";
 const SUFFIX: &str = ".journal";
@@ -277,7 +277,7 @@ fn remove_generations(disk: &dyn Disk, dir: &Path, generations: &[u64], keep: Op
     let mut removed = false;
     for &generation in generations.iter().filter(|generation| Some(**generation) != keep) {
         let path = file_path(dir, generation);
-        remove_if_there(disk, &path).map_err(JournalError::io("remove", &path))?;
+        remove_if_exists(disk, &path).map_err(JournalError::io("remove", &path))?;
         removed = true;
     }
     if removed {

@@ -16,8 +16,6 @@ use crc32c::crc32c;
 use super::{Journal, JournalError};
 use crate::disk::{DiskFile, read_file, write_all_at};
 
-const LOG_TARGET: &str = "storage::journal::witness";
-
 const EXTENSION: &str = "end";
 
 impl Journal {
@@ -54,7 +52,7 @@ impl PositionFile {
         let Some(file) = &self.0 else { return };
         let fields = [generation.to_be_bytes(), end.to_be_bytes()].concat();
         if let Err(error) = write_all_at(&**file, &[&fields, &crc32c(&fields).to_be_bytes()], 0) {
-            tracing::debug!(target: LOG_TARGET, %error, "cannot record the journal's synced position; will retry at the next sync");
+            tracing::debug!(%error, "cannot record the journal's synced position; will retry at the next sync");
         }
     }
 }

@@ -205,7 +205,7 @@ fn lazy_appends_wait_for_the_next_sync() {
     assert_eq!((journal.needs_sync(), journal.lazy_since()), (false, None));
     journal.append_lazily(&[(group(1), mark(7, 7))], 2000).unwrap();
     assert_eq!((journal.needs_sync(), journal.lazy_since()), (false, Some(2000)));
-    journal.hurry();
+    journal.expedite();
     assert!(journal.needs_sync());
     journal.sync().unwrap();
     assert_eq!((journal.needs_sync(), journal.lazy_since()), (false, None));

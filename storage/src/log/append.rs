@@ -222,7 +222,6 @@ impl Log {
     }
 
     /// Compensates for a forward clock jump of `jumped_ms`, so that records without timestamps do not age by it.
-    #[doc(hidden)]
     pub fn segments_follow_clock(&mut self, jumped_ms: i64, now_ms: i64) {
         self.active.created_ms = self.active.created_ms.saturating_add(jumped_ms).min(now_ms);
     }

@@ -38,7 +38,6 @@ impl AppendedRange {
     }
 
     /// Like [`Self::start_writeback`], but excludes the last `bytes`.
-    #[doc(hidden)]
     pub fn start_writeback_leaving(&self, bytes: u64) {
         let end = (self.position + self.bytes).saturating_sub(bytes);
         self.file.start_writeback(end - end % WRITEBACK_ALIGNMENT);

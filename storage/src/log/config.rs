@@ -31,13 +31,13 @@ pub struct LogConfig {
     /// Maximum number of producers tracked per log. At the limit, idle producers are evicted.
     pub max_producers: usize,
     /// The producer state budget shared by all logs of the node.
-    pub producer_room: ProducerBudget,
+    pub producer_budget: ProducerBudget,
 }
 
 impl LogConfig {
     /// Empty producer state with this configuration's limits.
     pub(super) fn empty_producers(&self) -> ProducerStates {
-        ProducerStates::new(self.max_producers).in_room(&self.producer_room)
+        ProducerStates::new(self.max_producers).with_budget(&self.producer_budget)
     }
 }
 
@@ -56,7 +56,7 @@ impl Default for LogConfig {
             file_delete_delay_ms: 60_000,
             producer_expiration_ms: 86_400_000,
             max_producers: 100_000,
-            producer_room: ProducerBudget::default(),
+            producer_budget: ProducerBudget::default(),
         }
     }
 }

@@ -82,7 +82,7 @@ impl Corruption {
 
 impl LogError {
     /// Whether the error may be transient: it indicates neither corruption nor data loss on the device.
-    pub fn says_nothing(&self) -> bool {
+    pub fn may_be_transient(&self) -> bool {
         match self {
             LogError::Io { source, .. } => !is_lost(source),
             LogError::Full { .. } | LogError::Unavailable { .. } => true,

@@ -10,7 +10,7 @@ use parking_lot::{Mutex, RecursiveRwLock, RecursiveRwLockReadGuard};
 use super::error::{Corruption, LogError, io_error};
 use super::reader::LogPosition;
 use super::segment::create_or_truncate;
-use crate::disk::{Disk, DiskFile, Entry, is_lost, read_file, remove_if_there, write_all_at};
+use crate::disk::{Disk, DiskFile, Entry, is_lost, read_file, remove_if_exists, write_all_at};
 
 /// Suffix of a segment's batches.
 pub const LOG: &str = "log";
@@ -75,18 +75,18 @@ impl LogFiles {
 
     /// Releases the directory path for reuse. Waits for file operations in progress; afterwards this log creates,
     /// renames and removes nothing there.
-    pub fn let_go(&self) {
+    pub fn release_directory(&self) {
         *self.is_released.write() = true;
     }
 
-    /// Returns a guard that blocks [`Self::let_go`], or `None` if the directory was already released.
+    /// Returns a guard that blocks [`Self::release_directory`], or `None` if the directory was already released.
     pub fn hold(&self) -> Option<RecursiveRwLockReadGuard<'_, bool>> {
         Some(self.is_released.read()).filter(|is_released| !**is_released)
     }
 
-    /// Whether [`Self::let_go`] was called. A read that began earlier then finds no files, or those of another log.
+    /// Whether [`Self::release_directory`] was called. A read that began earlier then finds no files, or those of another log.
     pub(super) fn is_released(&self) -> bool {
-        // Recursive, because the caller may have a guard from `hold` while `let_go` waits.
+        // Recursive, because the caller may have a guard from `hold` while `release_directory` waits.
         *self.is_released.read()
     }
 
@@ -150,7 +150,7 @@ impl LogFiles {
     }
 
     /// Removes a file that was scheduled for deletion. The caller must have the guard from [`Self::hold`].
-    pub fn remove_aside(&self, path: &Path) -> io::Result<()> {
+    pub fn remove_scheduled(&self, path: &Path) -> io::Result<()> {
         let removed = self.disk.remove_file(path);
         let still_exists = matches!(&removed, Err(error) if error.kind() != io::ErrorKind::NotFound);
         if !still_exists {
@@ -209,7 +209,7 @@ impl LogFiles {
 
     /// Removes a file if it exists.
     pub(super) fn remove(&self, path: &Path) -> Result<(), LogError> {
-        remove_if_there(&*self.disk, path).map_err(|error| LogError::io("remove", path, error))
+        remove_if_exists(&*self.disk, path).map_err(|error| LogError::io("remove", path, error))
     }
 }
 

@@ -42,7 +42,7 @@ impl FlushState {
     }
 
     /// The first failure that forbids writes.
-    pub(super) fn why_poisoned(&self) -> Option<&str> {
+    pub(super) fn poison_reason(&self) -> Option<&str> {
         self.poisoned.get().map(String::as_str)
     }
 

@@ -15,7 +15,6 @@ use super::{FailedWrite, Log};
 use crate::disk::{DiskFile, is_out_of_descriptors, read_exact_at, write_all_at};
 use crate::record_batch::{BatchHeader, HEADER_LEN, MAGIC, PREFIX_LEN, prefix};
 
-const LOG_TARGET: &str = "storage::log::refused";
 /// Cap on the exponential backoff of read retries, in calls of `retry_read`.
 const MAX_BACKOFF_TICKS: u32 = 8;
 
@@ -82,7 +81,7 @@ impl LogReader {
             return;
         }
         self.io_failures.read.store(None);
-        tracing::info!(target: LOG_TARGET, dir = %self.files.dir.display(), "reads have recovered");
+        tracing::info!(dir = %self.files.dir.display(), "reads have recovered");
     }
 
     /// Whether `file` belongs to a current segment. Errors on removed segments are not recorded.
@@ -95,7 +94,7 @@ impl LogReader {
         if self.io_failures.read.load().is_some() || !self.is_live_file(file) {
             return;
         }
-        tracing::error!(target: LOG_TARGET, dir = %self.files.dir.display(), reason, "a read failed; retrying every few seconds");
+        tracing::error!(dir = %self.files.dir.display(), reason, "a read failed; retrying every few seconds");
         let file = file.clone();
         self.io_failures.read.store(Some(Arc::new(FailedRead {
             reason,
@@ -120,9 +119,9 @@ impl LogReader {
         match (&before, &failure) {
             (None, None) => return,
             (None, Some(reason)) => {
-                tracing::error!(target: LOG_TARGET, %dir, reason, "writes are failing; retrying every few seconds");
+                tracing::error!(%dir, reason, "writes are failing; retrying every few seconds");
             }
-            (Some(_), None) => tracing::info!(target: LOG_TARGET, %dir, "writes have resumed"),
+            (Some(_), None) => tracing::info!(%dir, "writes have resumed"),
             (Some(before), Some(reason)) if **before == *reason => return,
             (Some(_), Some(_)) => {}
         }

@@ -77,7 +77,7 @@ pub use replace_segments::Replacement;
 pub use retention::{LocalRetention, waited_ms};
 pub use scrub::{Scrub, Scrubbed};
 pub use segment::Segment;
-pub use sibling_dirs::name_beside;
+pub use sibling_dirs::sibling_path;
 pub use snapshot_install::{Beginning, INSTALL, IncomingError, IncomingLog, Outline, install_dir};
 
 use crate::disk::{DiskFile, FailedWrite};
@@ -88,9 +88,6 @@ use error::io_error;
 use flush_state::FlushState;
 use io_failures::IoFailures;
 use last_stable_offset::UnstableTxns;
-
-// Alias kept for API compatibility.
-pub use Corruption as Damage;
 
 /// Upper bound on the time between two periodic producer expiry runs.
 const MAX_EXPIRY_INTERVAL_MS: i64 = 60_000;
@@ -250,7 +247,7 @@ impl Log {
     /// Replaces the settings, effective from the next append or retention run.
     pub fn set_config(&mut self, config: Arc<LogConfig>) {
         self.producers.set_max(config.max_producers);
-        self.producers.set_room(&config.producer_room);
+        self.producers.set_budget(&config.producer_budget);
         self.config = config;
     }
 
@@ -302,7 +299,7 @@ impl Log {
 
     /// Expires and evicts producers on demand when the producer limit is reached. The time since the last periodic run is capped,
     /// in case the clock jumped.
-    pub fn make_room_for_producer(&mut self, now_ms: i64) {
+    pub fn evict_for_new_producer(&mut self, now_ms: i64) {
         let latest = self.producers_expired_ms.saturating_add(MAX_EXPIRY_INTERVAL_MS);
         self.producers
             .expire(now_ms.min(latest), self.config.producer_expiration_ms);
@@ -330,8 +327,8 @@ impl Log {
     }
 
     /// The failure that forbids writes until a restart.
-    pub fn why_poisoned(&self) -> Option<&str> {
-        self.shared.why_poisoned()
+    pub fn poison_reason(&self) -> Option<&str> {
+        self.shared.poison_reason()
     }
 
     /// Forbids writes until a restart (a sync failed).

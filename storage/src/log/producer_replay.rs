@@ -14,12 +14,10 @@ use super::header_walk::{HeaderWalk, Step};
 use super::last_stable_offset::UnstableTxns;
 use super::read_committed::{SCAN_CHUNK_BYTES, segment_index};
 use super::{Log, Segment};
-use crate::planted::{Bug, Defect};
+use crate::planted::Bug;
 use crate::producer_state::{Appendix, ProducerStates, SnapshotError};
 use crate::record_batch::{BatchHeader, Marker, verify_crc};
 use crate::txn_index::{Aborted, Witness};
-
-const LOG_TARGET: &str = "storage::log::replay";
 
 type Snapshot = (ProducerStates, Appendix);
 
@@ -47,7 +45,7 @@ impl Log {
             match self.read_snapshot(offset)? {
                 Some(Ok((states, appendix))) => {
                     return Ok(ReplayedState {
-                        producers: states.in_room(&self.config.producer_room),
+                        producers: states.with_budget(&self.config.producer_budget),
                         appendix,
                         from: offset,
                     });
@@ -56,7 +54,7 @@ impl Log {
                 None => {}
                 Some(Err(error)) => {
                     let path = self.files.path(offset, SNAPSHOT);
-                    tracing::warn!(target: LOG_TARGET, path = %path.display(), %error, "ignoring an unreadable snapshot");
+                    tracing::warn!(path = %path.display(), %error, "ignoring an unreadable snapshot");
                 }
             }
         }
@@ -82,7 +80,7 @@ impl Log {
                         .extend(was_open.filter(|&first| Aborted::from_marker(header, marker, first, None).is_some()));
                 }
             });
-            if !Defect::ProducerReplaySkipsSegment.is_planted() {
+            if !Bug::ProducerReplaySkipsSegment.is_planted() {
                 replayed?;
             }
             let summary = firsts.into_iter().min().map(|lowest_first| Witness {
@@ -167,7 +165,7 @@ impl Log {
             match segment.aborts.save(&files, segment.base_offset()) {
                 Ok(file) => self.dirty.files.extend(file),
                 Err(error) => {
-                    tracing::warn!(target: LOG_TARGET, dir = %files.dir.display(), %error, "cannot write aborted transactions")
+                    tracing::warn!(dir = %files.dir.display(), %error, "cannot write aborted transactions")
                 }
             }
             self.dirty.directory = true;
@@ -275,7 +273,7 @@ impl Log {
     pub(super) fn restore_txns_below_corruption(&mut self, end: i64, now_ms: i64) {
         let segments = self.reader.segments();
         if let Err(error) = self.replay_below(end, now_ms) {
-            tracing::warn!(target: LOG_TARGET, %error, "cannot determine which records before the corruption are committed");
+            tracing::warn!(%error, "cannot determine which records before the corruption are committed");
             self.unstable.reset(0, [segments[0].base_offset()].into_iter());
         }
         self.publish_watermarks(self.reader.high_watermark());

@@ -48,13 +48,11 @@ pub(super) enum VerifyLevel {
 
 impl LogReader {
     /// As [`Self::fetch`], but verifies what the receiver cannot: the offsets and epochs, and that no batch was skipped.
-    #[doc(hidden)]
     pub fn fetch_checked(&self, from: i64, limit: LogPosition, max_bytes: u64) -> Result<Option<Fetched>, LogError> {
         self.fetch_in_range(&self.segments.load(), from, limit, max_bytes, VerifyLevel::Stamps)
     }
 
     /// As [`Self::fetch`], with a verified copy of the batches. `with_aborted` requires a stable `limit`.
-    #[doc(hidden)]
     pub fn read_verified(
         &self,
         from: i64,
@@ -70,14 +68,13 @@ impl LogReader {
         let bytes = fetched.slice.read().map_err(|error| self.read_error(segment, error))?;
         let next = self.verify_batches(segment, fetched.start.position, fetched.start.offset, &bytes)?;
         if with_aborted {
-            fetched.aborted = self.aborted_among(&segments, from, next.min(limit.offset))?;
+            fetched.aborted = self.aborted_in_range(&segments, from, next.min(limit.offset))?;
         }
         Ok(Some((fetched, bytes.into())))
     }
 
     /// Verifies batches that were copied from `position`, where `offset` comes next. Returns the offset after them. A compacted segment
     /// also needs [`Self::verify_stamps`].
-    #[doc(hidden)]
     pub fn verify_batches(&self, segment: &Segment, position: u64, offset: i64, bytes: &[u8]) -> Result<i64, LogError> {
         let (mut cursor, mut at) = (BatchCursor::at(offset), 0);
         while at < bytes.len() {
@@ -91,7 +88,6 @@ impl LogReader {
     }
 
     /// If the segment is compacted, verifies the stamps of the batches that overlap a byte range.
-    #[doc(hidden)]
     pub fn verify_stamps(&self, segment: &Segment, bytes: Range<u64>) -> Result<(), LogError> {
         self.verify_and_visit_headers(segment, bytes, |_, _| Ok(()))
     }

@@ -17,8 +17,6 @@ use crate::planted::Bug;
 use crate::record_batch::Marker;
 use crate::txn_index::{self, Aborted, Finder};
 
-const LOG_TARGET: &str = "storage::log::aborted";
-
 /// Read size for rebuilding state from a segment's batches.
 pub(super) const SCAN_CHUNK_BYTES: usize = 256 << 10;
 
@@ -46,14 +44,14 @@ impl LogReader {
         }
         if self.has_aborts() {
             let until = self.fetch_end_offset(&segments, &fetched)?.min(stable.offset);
-            fetched.aborted = self.aborted_among(&segments, from, until)?;
+            fetched.aborted = self.aborted_in_range(&segments, from, until)?;
         }
         Ok(Some(fetched))
     }
 
     /// The aborted transactions that start below `until` and have their marker at or after `from`, in marker order.
     /// `segments` must have been taken from [`Self::segments`] after `until` became stable.
-    pub fn aborted_among(&self, segments: &[Arc<Segment>], from: i64, until: i64) -> Result<Vec<Aborted>, LogError> {
+    pub fn aborted_in_range(&self, segments: &[Arc<Segment>], from: i64, until: i64) -> Result<Vec<Aborted>, LogError> {
         let mut found = Vec::new();
         if !self.has_aborts() {
             return Ok(found);
@@ -111,9 +109,9 @@ impl LogReader {
         // Without any fault, a summary can be older than a compaction, and a reader can outlive a segment's files.
         let message = "rebuilt the aborted transactions of a segment from its batches";
         if unloaded.tally.is_some() && segment.cleaned().is_none() && segment.owns_index_files(&self.files) {
-            tracing::warn!(target: LOG_TARGET, path = %path.display(), "{message}");
+            tracing::warn!(path = %path.display(), "{message}");
         } else {
-            tracing::info!(target: LOG_TARGET, path = %path.display(), "{message}");
+            tracing::info!(path = %path.display(), "{message}");
         }
         let is_saved =
             !entries.is_empty() && segment.replace_file_if_owned(&self.files, &path, &txn_index::encode(&entries));

@@ -75,7 +75,6 @@ pub struct Fetched {
 impl Fetched {
     /// The records in the batches. They are counted while their headers are verified, so only by [`LogReader::fetch_checked`],
     /// [`LogReader::fetch_verified`] and [`LogReader::fetch_stable`].
-    #[doc(hidden)]
     pub fn record_count(&self) -> u64 {
         self.record_count
     }
@@ -251,7 +250,6 @@ impl LogReader {
     }
 
     /// Like [`Self::may_wait`], for [`Self::fetch_checked`], which reads the headers in `max_bytes`.
-    #[doc(hidden)]
     pub fn may_wait_for(&self, from: i64, max_bytes: u64) -> bool {
         if from >= self.high_watermark().offset {
             return false;
@@ -620,7 +618,7 @@ impl LogReader {
     }
 
     /// Reports that the batch at `offset` looks corrupt: see [`Self::suspected`].
-    pub fn doubt(&self, offset: i64, reason: &str) {
+    pub fn report_suspect(&self, offset: i64, reason: &str) {
         let segments = self.segments();
         let after = segments.partition_point(|segment| segment.base_offset() <= offset);
         if let Some(segment) = after.checked_sub(1).map(|index| &segments[index]) {

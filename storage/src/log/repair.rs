@@ -31,7 +31,7 @@ use super::verify::{check_synced_mark, check_term, file_offsets_with_suffix, ver
 use crate::disk::{read_file, write_all_at};
 use crate::journal::{Anchor, CleanedSegment, GroupState, Record};
 use crate::leader_epochs::LeaderEpochs;
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::ring::RingBatches;
 use records::{LastEntry, reset_records, truncation_records};
 
@@ -62,7 +62,6 @@ pub struct RepairPlan {
     /// Batches appended to cover the lost offsets.
     pub(super) filler: Vec<Bytes>,
     /// The producers whose transactions are aborted, because they are open at `from`.
-    #[doc(hidden)]
     pub aborted: Vec<i64>,
 }
 
@@ -95,7 +94,7 @@ pub fn plan_with(
         return Ok(plan_missing_start(&segments, group, end));
     };
     let mut unused = unused_offset::read(files, &segments, group, end)?;
-    if !Defect::RingOffsetsReusedByRepair.is_planted() {
+    if !Bug::RingOffsetsReusedByRepair.is_planted() {
         unused.next_offset = unused.next_offset.max(ring.end_offset().unwrap_or(0));
     }
     let open = filler::open_transactions(files, &segments, end)?;

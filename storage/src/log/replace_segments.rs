@@ -29,8 +29,6 @@ use crate::record_batch::BatchHeader;
 use crate::txn_index::{self, Aborted};
 use crate::{offset_index, time_index};
 
-const LOG_TARGET: &str = "storage::log::replace";
-
 /// The order in which a cleaned segment's files are renamed. The `.log` completes the swap. Most segments have no
 /// `.txnindex`.
 pub(super) const RENAME_ORDER: [&str; 4] = [TXN_INDEX, INDEX, TIME_INDEX, LOG];
@@ -153,7 +151,7 @@ impl CleanedWriter {
         let held = self.files.hold().map(|_guard| self.files.sync_dirs());
         match held {
             Some(Ok(())) => Ok(replacement),
-            Some(Err(error)) => Err(CleanError::NamesInDoubt(error)),
+            Some(Err(error)) => Err(CleanError::DirectoryUnsynced(error)),
             None => Err(CleanError::Gone),
         }
     }
@@ -188,7 +186,7 @@ fn remove_cleaned_files(files: &LogFiles, base_offset: i64) {
     for suffix in RENAME_ORDER {
         let path = files.cleaned_path(base_offset, suffix);
         if let Err(error) = files.remove(&path) {
-            tracing::debug!(target: LOG_TARGET, %error, "cannot remove the cleaner's unfinished files");
+            tracing::debug!(%error, "cannot remove the cleaner's unfinished files");
         }
     }
 }

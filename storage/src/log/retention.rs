@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use super::error::LogError;
 use super::files::SNAPSHOT;
 use super::{Log, Segment};
-use crate::planted::{Bug, Defect};
+use crate::planted::Bug;
 use crate::producer_state::ProducerStates;
 
 /// Local retention limits of a tiered log, which replace `retention.ms` and `retention.bytes`.
@@ -25,7 +25,6 @@ pub struct LocalRetention {
 
 /// The age of `timestamp`, for deadlines that may safely fire early. A future timestamp counts as equally far in the
 /// past, so it delays the work by at most twice the deadline.
-#[doc(hidden)]
 pub fn waited_ms(timestamp: i64, now_ms: i64) -> i64 {
     now_ms.saturating_sub(timestamp).saturating_abs()
 }
@@ -108,7 +107,7 @@ impl Log {
             let end = next.map_or(self.reader.end().offset, |next| next.base_offset());
             bytes_after = bytes_after.saturating_sub(segment.size());
             let is_uploaded = end <= local.uploaded_end
-                || (segment.base_offset() < local.uploaded_end && Defect::RemoteRemovalByBaseOffset.is_planted());
+                || (segment.base_offset() < local.uploaded_end && Bug::RemoteRemovalByBaseOffset.is_planted());
             let is_too_old = || -> Result<bool, LogError> {
                 // Cap the timestamp at the time of sealing. A future timestamp would keep this segment, and all later
                 // ones, on the disk.

@@ -12,7 +12,7 @@ const TOPIC_PREFIX_LEN: usize = 120;
 /// The path `<topic>-<partition>` with `ending` appended.
 ///
 /// If that is too long, the topic is shortened to a prefix, `~` (illegal in topic names), and a hash of its full name.
-pub fn name_beside(dir: &Path, ending: &str) -> PathBuf {
+pub fn sibling_path(dir: &Path, ending: &str) -> PathBuf {
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
     match name.rsplit_once('-') {
         Some((topic, number)) if name.len() + ending.len() > MAX_NAME_BYTES => {
@@ -34,7 +34,7 @@ mod tests {
     fn short_name_is_not_shortened() {
         let dir = format!("data/{}-0", "x".repeat(245));
         assert_eq!(
-            name_beside(Path::new(&dir), ".install"),
+            sibling_path(Path::new(&dir), ".install"),
             Path::new(&format!("{dir}.install"))
         );
     }
@@ -46,7 +46,7 @@ mod tests {
         for (last, number) in [('a', 0), ('b', 0), ('a', 99_999)] {
             for ending in [".install".to_owned(), format!(".{:032x}.999-damaged", 7)] {
                 let dir = data.path().join(format!("{}{last}-{number}", "x".repeat(248)));
-                let name = name_beside(&dir, &ending);
+                let name = sibling_path(&dir, &ending);
                 std::fs::create_dir(&name).unwrap();
                 assert!(name.to_str().unwrap().ends_with(&format!("-{number}{ending}")));
                 assert_eq!(name.parent(), Some(data.path()));

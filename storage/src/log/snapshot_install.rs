@@ -15,7 +15,7 @@ use super::batch_reader::BatchCursor;
 use super::error::{LogError, io_error};
 use super::files::{LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, SNAPSHOT, TXN_INDEX, parse_name};
 use super::segment::create_or_truncate;
-use super::sibling_dirs::name_beside;
+use super::sibling_dirs::sibling_path;
 use crate::disk::{Disk, DiskFile, read_exact_at, write_all_at};
 use crate::journal::{CleanedSegment, EpochStart};
 use crate::leader_epochs::LeaderEpochs;
@@ -121,7 +121,7 @@ struct IncomingSegment {
 
 /// The staging directory for a log received from another replica.
 pub fn install_dir(dir: &Path) -> PathBuf {
-    name_beside(dir, &format!(".{INSTALL}"))
+    sibling_path(dir, &format!(".{INSTALL}"))
 }
 
 impl IncomingLog {
@@ -218,7 +218,7 @@ impl IncomingLog {
 
     /// Like [`Self::begin_unannounced`], for a file already in the directory. The caller still passes its bytes for
     /// verification, and syncs it.
-    pub fn begin_given(&mut self, base_offset: i64) -> Result<(), IncomingError> {
+    pub fn begin_existing(&mut self, base_offset: i64) -> Result<(), IncomingError> {
         self.open_segment(Outline::of_unknown_size(base_offset), 0, true)
             .map(drop)
     }

@@ -26,9 +26,6 @@ pub use snapshot::{Appendix, SnapshotError};
 use crate::record_batch::{BatchHeader, TimestampType};
 use budget::BudgetUsage;
 
-// Alias kept for API compatibility.
-pub use ProducerBudget as ProducerRoom;
-
 /// Batches cached per producer to detect duplicates. A Java client has at most this many in flight.
 pub const BATCHES_KEPT: usize = 5;
 
@@ -270,13 +267,13 @@ impl ProducerStates {
 
     /// Charges the producers to a node-wide budget, which [`Self::check`] also enforces.
     #[must_use]
-    pub fn in_room(mut self, budget: &ProducerBudget) -> Self {
-        self.set_room(budget);
+    pub fn with_budget(mut self, budget: &ProducerBudget) -> Self {
+        self.set_budget(budget);
         self
     }
 
     /// Moves the producers to another budget.
-    pub fn set_room(&mut self, budget: &ProducerBudget) {
+    pub fn set_budget(&mut self, budget: &ProducerBudget) {
         if self.usage.budget() != budget {
             self.usage = BudgetUsage::new(budget.clone());
             self.usage.set(self.producers.len());

@@ -228,8 +228,8 @@ fn partition_limit_rejects_only_new_producers() {
 #[test]
 fn shared_node_budget_rejects_only_new_producers() {
     let budget = ProducerBudget::new(3);
-    let mut one = ProducerStates::new(10).in_room(&budget);
-    let mut other = ProducerStates::new(10).in_room(&budget);
+    let mut one = ProducerStates::new(10).with_budget(&budget);
+    let mut other = ProducerStates::new(10).with_budget(&budget);
     one.record(&header(1, 0, 0, 1, 0), 1000);
     one.record(&header(2, 0, 0, 1, 1), 1000);
     other.record(&header(1, 0, 0, 1, 0), 5000);
@@ -250,7 +250,7 @@ fn shared_node_budget_rejects_only_new_producers() {
     assert_eq!(budget.used(), 3);
     other.clear();
     assert_eq!(other.check(&header(3, 0, 0, 1, 0)), Ok(SequenceCheck::New));
-    let moved = one.in_room(&ProducerBudget::default());
+    let moved = one.with_budget(&ProducerBudget::default());
     assert_eq!((moved.len(), budget.used()), (1, 0));
 }
 
@@ -279,7 +279,7 @@ fn full_partition_evicts_its_longest_idle_producers() {
 fn node_evicts_the_longest_idle_producers_of_all_partitions() {
     let budget = ProducerBudget::new(10);
     let logs = [DAY_MS / 2, 0, DAY_MS / 2].map(|at_ms| {
-        let mut states = ProducerStates::new(LIMIT).in_room(&budget);
+        let mut states = ProducerStates::new(LIMIT).with_budget(&budget);
         (0..3).for_each(|id| states.record(&header(id, 0, 0, 1, id), at_ms));
         RefCell::new(states)
     });
@@ -297,7 +297,7 @@ proptest! {
         steps in prop::collection::vec((0..200_000i64, 0..8u8, any::<bool>()), 1..120),
     ) {
         let budgets = [ProducerBudget::new(12), ProducerBudget::new(5)];
-        let replicas = budgets.each_ref().map(|it| RefCell::new(ProducerStates::new(8).in_room(it)));
+        let replicas = budgets.each_ref().map(|it| RefCell::new(ProducerStates::new(8).with_budget(it)));
         let (mut now_ms, mut written, mut open) = (0, Vec::new(), Vec::new());
         for (offset, (pause_ms, action, is_follower)) in (0..).zip(steps) {
             now_ms += pause_ms;
@@ -469,15 +469,15 @@ proptest! {
         let (mut epoch, mut next, mut offset) = (0, start, 0);
         // Each batch, and whether it was written.
         let mut all = Vec::new();
-        for (count, fate) in steps {
-            if fate == 0 {
+        for (count, commit_status) in steps {
+            if commit_status == 0 {
                 (epoch, next) = (epoch + 1, 0);
             }
             let batch = header(7, epoch, next, count, offset);
-            if fate != 1 {
+            if commit_status != 1 {
                 states.record(&batch, 0);
             }
-            all.push((batch, fate != 1));
+            all.push((batch, commit_status != 1));
             (next, offset) = (next.wrapping_add(count) & i32::MAX, offset + i64::from(count));
         }
         let written = all.iter().enumerate().filter(|(_, (batch, is))| *is && batch.producer_epoch == epoch);

@@ -49,7 +49,7 @@ pub use marker::Marker;
 pub(crate) use record::{put_varlong, varlong_len};
 pub use records::{Record, RecordHeader, Records};
 pub use scan::MAX_REJECTIONS;
-pub use single_record::LoneRecord;
+pub use single_record::SingleRecord;
 pub use txn_verification::{Admission, Admitted, Guard};
 pub use validate::{
     ProduceRules, ProducedBatch, TopicCompression, check_front, only_batch, validate_produced, validate_produced_within,

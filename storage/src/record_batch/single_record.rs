@@ -7,7 +7,7 @@ use super::source::{SliceSource, Source};
 
 /// A single record read directly from a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LoneRecord<'a> {
+pub struct SingleRecord<'a> {
     pub key: Option<&'a [u8]>,
     /// `None` for a tombstone.
     pub value: Option<&'a [u8]>,
@@ -15,7 +15,7 @@ pub struct LoneRecord<'a> {
     pub header: Option<&'a [u8]>,
 }
 
-impl<'a> LoneRecord<'a> {
+impl<'a> SingleRecord<'a> {
     /// Minimum encoded size of a record.
     pub const MIN_LEN: usize = 7;
 
@@ -36,7 +36,7 @@ impl<'a> LoneRecord<'a> {
     /// Reads the record at the start of `front`, and its last header called `name`. No CRC is checked, since only
     /// batches have one.
     #[inline]
-    pub fn read(front: &'a [u8], name: &str) -> Result<LoneRecord<'a>, BatchError> {
+    pub fn read(front: &'a [u8], name: &str) -> Result<SingleRecord<'a>, BatchError> {
         let mut header = None;
         let mut source = SliceSource::new(front, 0);
         let read = read_record(&mut source, |key: &[u8], value: Option<&'a [u8]>| {
@@ -45,7 +45,7 @@ impl<'a> LoneRecord<'a> {
             }
         });
         let record = read.map_err(|error| record_error(0, error))?;
-        Ok(LoneRecord {
+        Ok(SingleRecord {
             key: record.key,
             value: record.value,
             header,
@@ -72,9 +72,9 @@ mod tests {
             .map(|record| {
                 let record = record.unwrap();
                 let alone = records.slice(record.start..);
-                assert_eq!(LoneRecord::size(&alone[..3]), Some(record.end - record.start));
-                assert!(record.end - record.start >= LoneRecord::MIN_LEN);
-                let read = LoneRecord::read(&records[record.start..], "h").unwrap();
+                assert_eq!(SingleRecord::size(&alone[..3]), Some(record.end - record.start));
+                assert!(record.end - record.start >= SingleRecord::MIN_LEN);
+                let read = SingleRecord::read(&records[record.start..], "h").unwrap();
                 assert_eq!((record.value, record.header("h")), (read.value, read.header));
                 assert_eq!(record.header("g"), None);
                 assert_eq!(record.timestamp(&header), 5 + i64::from(record.offset_delta));
@@ -83,12 +83,12 @@ mod tests {
             .collect();
         let (a, b) = (Some(&b"a"[..]), Some(&b"b"[..]));
         assert_eq!(read, [(a, Some(&long[..]), Some(&b"x"[..])), (b, None, None)]);
-        assert_eq!(LoneRecord::header(&records, "h"), Some(&b"x"[..]));
+        assert_eq!(SingleRecord::header(&records, "h"), Some(&b"x"[..]));
         assert_eq!(
-            (LoneRecord::header(&records, "g"), LoneRecord::header(&[4], "h")),
+            (SingleRecord::header(&records, "g"), SingleRecord::header(&[4], "h")),
             (None, None)
         );
-        assert_eq!(LoneRecord::size(&[]), None);
-        assert!(LoneRecord::read(&[4, 0], "h").is_err());
+        assert_eq!(SingleRecord::size(&[]), None);
+        assert!(SingleRecord::read(&[4, 0], "h").is_err());
     }
 }

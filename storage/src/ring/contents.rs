@@ -11,7 +11,7 @@ use super::buffer::BUFFER_LEN;
 use super::frame::{self, BLOCK, EntryHeader, StoredFrame};
 use crate::disk::{Disk, DiskFile, is_lost};
 use crate::journal::GroupId;
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::record_batch::{BatchHeader, verify_crc};
 
 /// Read size when scanning for frames.
@@ -34,7 +34,7 @@ impl RingBatches {
     /// The batch with this Raft index and term.
     pub fn get(&self, index: u64, term: u64) -> Option<(&BatchHeader, &[u8])> {
         let mut found = self.0.get(&(index, term));
-        if Defect::RingReplayIgnoresTerm.is_planted() {
+        if Bug::RingReplayIgnoresTerm.is_planted() {
             found = self.0.range((index, 0)..(index + 1, 0)).next().map(|(_, batch)| batch);
         }
         found.map(|b| (&b.header, &b.bytes[..]))
@@ -109,7 +109,7 @@ impl RingContents {
             let is_new_tail = frame.at.tail > tail;
             tail = tail.max(frame.at.tail);
             size.get_or_insert(frame.at.ring_size);
-            let is_needed = |f: &StoredFrame| f.at.previous >= tail || Defect::RingFreedFramesRead.is_planted();
+            let is_needed = |f: &StoredFrame| f.at.previous >= tail || Bug::RingFreedFramesRead.is_planted();
             if is_new_tail {
                 frames.retain(is_needed);
             }
@@ -142,7 +142,7 @@ impl RingContents {
 /// outside frames become zeroes.
 #[cfg(feature = "encryption")]
 pub(crate) fn reencrypt_ring(from: &dyn Disk, to: &dyn Disk, dir: &Path, name: RingName) -> io::Result<Vec<u8>> {
-    if Defect::RingNotConverted.is_planted() {
+    if Bug::RingNotConverted.is_planted() {
         return crate::disk::read_file(from, &name.path(dir));
     }
     let mut frames = Vec::new();
@@ -180,7 +180,7 @@ fn scan_frames(file: &dyn DiskFile, name: RingName, mut visit: impl FnMut(Stored
 /// The first position from `tail` on that has no frame, although a later frame says that it was durable.
 fn first_missing_frame(frames: &[StoredFrame], tail: u64) -> Option<u64> {
     let mut durable = frames.iter().map(|frame| frame.at.durable).max()?;
-    if Defect::RingTornWriteTakenForCorruption.is_planted() {
+    if Bug::RingTornWriteTakenForCorruption.is_planted() {
         durable = frames.iter().map(|frame| frame.at.previous).max()?;
     }
     let mut end = tail;
@@ -189,7 +189,7 @@ fn first_missing_frame(frames: &[StoredFrame], tail: u64) -> Option<u64> {
             end = frame.at.end;
         }
     }
-    (end < durable && !Defect::RingCorruptionTakenForTornWrite.is_planted()).then_some(end)
+    (end < durable && !Bug::RingCorruptionTakenForTornWrite.is_planted()).then_some(end)
 }
 
 /// Fills `content` from `position`, bypassing the page cache. With `skips_unreadable`, a block that the device cannot

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::space::Reservation;
 use crate::disk::{Disk, StreamCipher};
 use crate::journal::GroupId;
-use crate::planted::Defect;
+use crate::planted::Bug;
 
 /// Frames begin and end at multiples of this, in the file and in memory. It is a multiple of every usual sector size.
 pub const BLOCK: usize = 4096;
@@ -88,7 +88,7 @@ impl<'a> Frame<'a> {
         // The frame's length locates the next frame, so it must reach into the last reserved block even if an entry
         // could not be read.
         let end = end.max(blocks.len() - BLOCK + 1);
-        let cipher = cipher.filter(|_| !Defect::RingNotEncrypted.is_planted());
+        let cipher = cipher.filter(|_| !Bug::RingNotEncrypted.is_planted());
         if let Some(cipher) = cipher {
             cipher.apply(at.start, &mut blocks[HEADER_LEN..end])?;
         }
@@ -121,7 +121,7 @@ impl StoredFrame {
         let checked = bytes.get(ID_AND_CRC_LEN..HEADER_LEN + len)?;
         let [start, previous, tail, durable, ring_size] = [(); 5].map(|()| header.get_u64());
         let is_ordered = tail <= durable && durable <= previous && previous <= start;
-        let is_intact = || crc32c(checked) == crc || Defect::RingChecksumIgnored.is_planted();
+        let is_intact = || crc32c(checked) == crc || Bug::RingChecksumIgnored.is_planted();
         if !is_ordered || start.checked_rem(ring_size) != Some(file_pos) || !is_intact() {
             return None;
         }

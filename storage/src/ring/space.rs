@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::frame::BLOCK;
-use crate::planted::Defect;
+use crate::planted::Bug;
 
 /// The space reserved for one frame, and the ring positions to store in its header.
 #[derive(Debug, PartialEq, Eq)]
@@ -72,7 +72,7 @@ impl SpaceAllocator {
     /// Moves the tail, and reserves the empty frame that records it. `None` if it is recorded already.
     pub(super) fn advance_tail(&mut self, position: u64) -> Option<Reservation> {
         self.tail = self.tail.max(position.min(self.durable_position()));
-        if Defect::RingReusedBeforeTailIsDurable.is_planted() {
+        if Bug::RingReusedBeforeTailIsDurable.is_planted() {
             self.reusable = self.tail;
         }
         (self.tail > self.reusable).then(|| self.reserve_with_headroom(BLOCK as u64, 0))?

@@ -8,7 +8,7 @@ use crate::compression::Codec;
 use crate::disk::SimulatedDisk;
 use crate::disk::simulated::{CrashOptions, Fault};
 use crate::journal::GroupId;
-use crate::planted::Defect;
+use crate::planted::{Bug, plant};
 use crate::record_batch::BatchBuilder;
 
 const DIR: &str = "/data";
@@ -73,15 +73,15 @@ fn read(disk: &dyn Disk, ring: &Ring) -> (Vec<u64>, Option<u64>) {
     (batches.map(|(index, ..)| index).collect(), contents.corrupt_at)
 }
 
-/// Runs a test, and shows that it fails with each of these defects.
-fn assert_catches(defects: &[Defect], test: fn()) {
+/// Runs a test, and shows that it fails with each of these bugs.
+fn assert_catches(bugs: &[Bug], test: fn()) {
     test();
     #[cfg(feature = "test-support")]
-    for &defect in defects {
-        Defect::plant(Some(defect));
-        assert!(std::panic::catch_unwind(test).is_err(), "{defect:?} is not caught");
+    for &bug in bugs {
+        plant(Some(bug));
+        assert!(std::panic::catch_unwind(test).is_err(), "{bug:?} is not caught");
     }
-    _ = defects;
+    _ = bugs;
 }
 
 /// Frames of any size are reserved, written in any order and freed, until the power is cut in the middle of a write.
@@ -137,11 +137,8 @@ fn a_ring_that_is_read_in_several_windows_yields_exactly_its_unfreed_frames() {
 
 #[test]
 fn power_loss_keeps_durable_frames_and_reports_no_corruption() {
-    let defects = [
-        Defect::RingReusedBeforeTailIsDurable,
-        Defect::RingTornWriteTakenForCorruption,
-    ];
-    assert_catches(&defects, || {
+    let bugs = [Bug::RingReusedBeforeTailIsDurable, Bug::RingTornWriteTakenForCorruption];
+    assert_catches(&bugs, || {
         assert_eq!((0..2_000).try_for_each(run_until_power_cut), Ok(()))
     });
 }
@@ -149,7 +146,7 @@ fn power_loss_keeps_durable_frames_and_reports_no_corruption() {
 #[test]
 fn a_corrupt_frame_is_reported_only_if_it_is_needed_and_known_to_be_durable() {
     assert_catches(
-        &[Defect::RingCorruptionTakenForTornWrite, Defect::RingChecksumIgnored],
+        &[Bug::RingCorruptionTakenForTornWrite, Bug::RingChecksumIgnored],
         || {
             let flipped = |frame: u64, freed: u64| {
                 let disk = new_disk(1);
@@ -203,7 +200,7 @@ fn a_batch_is_read_with_its_position_in_the_file() {
     for index in [7, 9] {
         write(&ring, ring.reserve(1_000).unwrap(), index, &batches).unwrap();
     }
-    let file = disk.look_at_device(&ring.name().path(DIR.as_ref())).unwrap();
+    let file = disk.peek_device(&ring.name().path(DIR.as_ref())).unwrap();
     let contents = RingContents::read(&disk, DIR.as_ref(), ring.name()).unwrap();
     let positions = contents.batches[&GROUP].iter().map(|(_, position, _, bytes)| {
         assert!(file[position as usize..].starts_with(bytes));
@@ -228,7 +225,7 @@ fn batches_and_their_clones_share_the_buffer_of_their_frame() {
 
 #[test]
 fn a_full_ring_refuses_frames_until_it_is_freed() {
-    assert_catches(&[Defect::RingFreedFramesRead], || {
+    assert_catches(&[Bug::RingFreedFramesRead], || {
         let disk = new_disk(1);
         let ring = create(&disk, 8);
         (1..=6).for_each(|index| append(&ring, index, b"value"));
@@ -309,13 +306,13 @@ fn parses_only_ring_file_names() {
 fn ring_is_encrypted_and_converted_with_its_directory() {
     use crate::disk::encrypted::{Conversion, EncryptedDisk, Entropy, KEY_LEN, MasterKey};
 
-    assert_catches(&[Defect::RingNotEncrypted, Defect::RingNotConverted], || {
+    assert_catches(&[Bug::RingNotEncrypted, Bug::RingNotConverted], || {
         let (disk, masters) = (new_disk(1), [MasterKey::new(&[1; KEY_LEN])]);
         let inner: Arc<dyn Disk> = Arc::new(disk.clone());
-        let open = || EncryptedDisk::open(inner.clone(), DIR.as_ref(), &masters, Entropy::of_a_seed(1)).unwrap();
+        let open = || EncryptedDisk::open(inner.clone(), DIR.as_ref(), &masters, Entropy::from_seed(1)).unwrap();
         let ring = create(&open(), 8);
         (1..=2).for_each(|index| append(&ring, index, SECRET));
-        let stored = || disk.look_at_device(&ring.name().path(DIR.as_ref())).unwrap();
+        let stored = || disk.peek_device(&ring.name().path(DIR.as_ref())).unwrap();
         let is_plain = || stored().windows(SECRET.len()).any(|bytes| bytes == SECRET);
         assert!(!is_plain());
         assert_ne!(
@@ -331,7 +328,7 @@ fn ring_is_encrypted_and_converted_with_its_directory() {
             dir: DIR.as_ref(),
             further: &[],
             masters: &masters,
-            entropy: Entropy::of_a_seed(2),
+            entropy: Entropy::from_seed(2),
             is_marked,
             mark: &|_| Ok(()),
         };

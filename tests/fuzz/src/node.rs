@@ -115,5 +115,5 @@ pub(crate) fn register(node: &Node, config: &BrokerConfig) {
     };
     let registered = node.propose(|image| register_broker(image, &registration));
     assert!(registered.is_ok(), "the broker is registered");
-    while node.go_on() {}
+    while node.run_once() {}
 }

@@ -113,7 +113,7 @@ impl FakePeer {
     }
 
     /// Connects, sends the greeting, and reads the node's greeting and proof.
-    pub fn greet(to: SocketAddr, greeting: &Greeting) -> io::Result<(Self, Challenge)> {
+    pub fn open_stream(to: SocketAddr, greeting: &Greeting) -> io::Result<(Self, Challenge)> {
         let mut peer = FakePeer::connect(to)?;
         peer.send(&greeting.0);
         let greetings = [greeting.clone(), Greeting::read(&mut peer.0)?];

@@ -10,6 +10,8 @@ from . import workload
 
 # Loggers that write during `_activity`, before the response that ends it.
 ACTIVE = ["broker"]
+# The prefixes of the log targets that each logger covers.
+TARGETS = {"broker": ("broker", "node", "weir_"), "broker::node": ("node",)}
 
 
 def observe(sandbox: Sandbox) -> Iterator[str]:
@@ -22,14 +24,14 @@ def observe(sandbox: Sandbox) -> Iterator[str]:
             broker.weir(f"config set --loggers 1 root={others} {logger}={level}")
             start = len(_messages(broker))
             _activity(broker, f"{level}-{number}")
-            logged = any(f"{it['target']}::".startswith(f"{logger}::") for it in _messages(broker)[start:])
+            logged = any(it["target"].startswith(TARGETS[logger]) for it in _messages(broker)[start:])
             yield f"logger {logger} at {level}, root at {others}: {'logs' if logged else 'silent'}"
         broker.weir(f"config set --loggers 1 --unset {logger}")
     broker.stop()
-    for logger in ("broker", "broker::node"):
+    for logger, targets in TARGETS.items():
         started = Broker(sandbox, f"--data-dir={logger}", "--log-format=json", f"--log=off,{logger}=trace").ready()
         started.stop()
-        if {it["target"].startswith(logger) for it in _messages(started)} == {True}:
+        if {it["target"].startswith(targets) for it in _messages(started)} == {True}:
             yield f"logger {logger} alone in --log: logs, and no other does"
 
 

@@ -9,7 +9,7 @@ use node::metadata::image::Partition as Assignment;
 use node::metadata::image::{Broker, CORDONED, Image, ResourceType};
 use node::metadata::record::{BrokerEndpoint, ConfigRecord, Record, RemoveTopicRecord, TopicRecord};
 use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
-use node::{DeleteRecordsError, Node, Partition, Place};
+use node::{ClusterIdentity, DeleteRecordsError, Node, Partition};
 use storage::journal::GroupId;
 use uuid::Uuid;
 
@@ -98,7 +98,7 @@ impl World {
                 if !self.admits_nodes(&controller.image()) {
                     return false;
                 }
-                if lost > 0 && controller.refuses_to_give_up(id).is_none() {
+                if lost > 0 && controller.decommission_error(id).is_none() {
                     let has_old_disk = |broker: &Broker| broker.directory.is_some_and(|known| known.id != directory);
                     _ = controller.propose(|image| match image.broker(id).is_some_and(has_old_disk) {
                         true => give_up(image, id),
@@ -119,7 +119,7 @@ impl World {
                 member_of(id, directory.epoch)
             }
         };
-        let place = Place {
+        let place = ClusterIdentity {
             directory,
             first: founder,
             own,

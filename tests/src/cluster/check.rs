@@ -180,7 +180,7 @@ impl History {
 
     fn observe_replica(&mut self, node: &Node, partition: &Partition, is_corrupt: bool) -> Result<(), Broken> {
         let (id, reader) = (node.meta().node_id, partition.reader());
-        if partition.has_company() && partition.leader_epoch().is_none() && reader.damage().is_some() {
+        if partition.may_be_replicated() && partition.leader_epoch().is_none() && reader.damage().is_some() {
             // A corrupt follower cannot determine what is committed, and serves no reads.
             return Ok(());
         }

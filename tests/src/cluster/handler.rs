@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use consensus::{Append, AppendError, Fate};
+use consensus::{Append, AppendError, CommitStatus};
 use kafka_protocol::ResponseError;
 use node::{Commit, Partition};
 use storage::record_batch::{Admitted, BatchHeader, ProducedBatch};
@@ -45,10 +45,11 @@ impl<L> Handler<'_, L> {
         let end = appended.end();
         // Creating a `Commit` requests a prompt flush.
         drop(Commit::new(partition.clone(), end));
-        let fate = || Some(partition.fate(end)).filter(|fate| *fate != Fate::Open);
-        match (self.stage.within(HANDLER_TIMEOUT_MS, fate).await, appended) {
-            (Some(Fate::Committed), Append::Written(written)) => Ok(written.header.base_offset),
-            (Some(Fate::Committed), Append::Duplicate { base_offset, .. }) => Ok(base_offset),
+        let commit_status =
+            || Some(partition.commit_status(end)).filter(|commit_status| *commit_status != CommitStatus::Open);
+        match (self.stage.within(HANDLER_TIMEOUT_MS, commit_status).await, appended) {
+            (Some(CommitStatus::Committed), Append::Written(written)) => Ok(written.header.base_offset),
+            (Some(CommitStatus::Committed), Append::Duplicate { base_offset, .. }) => Ok(base_offset),
             _ => Err(ResponseError::NotLeaderOrFollower),
         }
     }

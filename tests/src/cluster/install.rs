@@ -33,8 +33,8 @@ impl Source for Connection {
         self.offer.read(segment, position, &mut chunk[..len])
     }
 
-    fn doubt(&mut self, segment: usize) {
-        self.offer.doubt(segment);
+    fn report_suspect(&mut self, segment: usize) {
+        self.offer.report_suspect(segment);
     }
 }
 

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use node::dirs::FurtherDirs;
-use node::{CleanRound, CleanerSettings, FlushPass, Node, OpenNode, Place, read_meta, write_meta};
+use node::dirs::SecondaryDirs;
+use node::{CleanRound, CleanerSettings, ClusterIdentity, FlushPass, Node, OpenNode, read_meta, write_meta};
 use storage::disk::simulated::{CrashOptions, Fault, Keep};
 use storage::disk::{Disk, SimulatedDisk};
 use uuid::Uuid;
@@ -144,7 +144,7 @@ impl Member {
     }
 
     /// Writes the node's cluster identity before its first start. Returns `false` on a disk error.
-    pub(super) fn format_disk(&self, cluster_id: &str, place: Place) -> bool {
+    pub(super) fn format_disk(&self, cluster_id: &str, place: ClusterIdentity) -> bool {
         let meta = node::Meta {
             cluster_id: cluster_id.to_owned(),
             node_id: self.id,
@@ -173,7 +173,7 @@ impl Member {
             retention_interval_ms: if self.is_tiered { 200 } else { 2_000 },
             max_cached_bytes: 10_000,
         };
-        let mut further = FurtherDirs::default();
+        let mut further = SecondaryDirs::default();
         if self.has_second_dir {
             further.dirs.push((PathBuf::from(SECOND), open.disk.clone()));
         }
@@ -237,10 +237,10 @@ impl Member {
             self.drain = Some((drain, now, is_synced));
         }
         if sync_ms != u64::MAX {
-            node.go_on_in_further_dirs();
+            node.run_secondary_dirs_once();
         }
         if sync_ms == 0 {
-            return node.go_on() || had_passes || self.has_second_dir;
+            return node.run_once() || had_passes || self.has_second_dir;
         }
         if self.passes.len() < MAX_FLUSH_PASSES
             && let Some(mut pass) = flusher.begin()
@@ -252,7 +252,7 @@ impl Member {
             }
             self.passes.push_back((pass, now, is_synced));
         }
-        node.errands().run_waiting();
+        node.task_pool().run_waiting();
         true
     }
 
@@ -268,7 +268,7 @@ impl Member {
             }
             node.retry_refused();
             if self.has_second_dir {
-                node.maintain_further_dirs();
+                node.maintain_secondary_dirs();
             }
             node.scrubber().run(random.between(1, 2_000), 0);
         }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use consensus::{BatchEnd, Fate};
+use consensus::{BatchEnd, CommitStatus};
 use node::Partition;
 use node::metadata::Decision;
 use weir_kafka::controller::decide::{PRODUCER_ID_BLOCK_SIZE, allocate_producer_ids};
@@ -40,9 +40,10 @@ pub(super) struct PendingWrites {
 
 impl World {
     /// The write's outcome according to its node, or `None` if that process has ended.
-    pub(super) fn write_outcome(&self, waiting: &PendingWrite) -> Option<Fate> {
+    pub(super) fn write_outcome(&self, waiting: &PendingWrite) -> Option<CommitStatus> {
         let member = self.member(waiting.node);
-        (member.incarnation == waiting.incarnation && member.is_up()).then(|| waiting.partition.fate(waiting.end))
+        (member.incarnation == waiting.incarnation && member.is_up())
+            .then(|| waiting.partition.commit_status(waiting.end))
     }
 
     /// Acknowledges a write that its node reports as committed.
@@ -74,9 +75,9 @@ impl World {
             // The outcome cannot be determined after retention has deleted the batch.
             let has_expired = waiting.partition.reader().start_offset() >= waiting.end.offset;
             match self.write_outcome(&waiting).filter(|_| !has_expired) {
-                Some(Fate::Open) => self.pending_writes.waiting.push(waiting),
-                Some(Fate::Committed) => self.acknowledge_write(&waiting)?,
-                Some(Fate::Overruled) => self.report.outcome("writes superseded by another leader"),
+                Some(CommitStatus::Open) => self.pending_writes.waiting.push(waiting),
+                Some(CommitStatus::Committed) => self.acknowledge_write(&waiting)?,
+                Some(CommitStatus::Overwritten) => self.report.outcome("writes superseded by another leader"),
                 None => {}
             }
         }

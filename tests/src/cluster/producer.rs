@@ -1,6 +1,6 @@
 //! Producers with one batch in flight each, which they retry at the current leader until it is acknowledged.
 
-use consensus::{Append, AppendError, Fate};
+use consensus::{Append, AppendError, CommitStatus};
 use storage::compression::Codec;
 use storage::log::LogError;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
@@ -69,8 +69,8 @@ impl World {
 
     fn step_producer(&mut self, producer: &mut Producer) -> Result<&'static str, Broken> {
         if let Some(waiting) = producer.waiting.take() {
-            let fate = self.write_outcome(&waiting);
-            if fate == Some(Fate::Committed) {
+            let commit_status = self.write_outcome(&waiting);
+            if commit_status == Some(CommitStatus::Committed) {
                 let batch = producer.batch.take().expect("a batch is in flight");
                 producer.sequence += batch.header.record_count;
                 producer.acknowledged += 1;
@@ -78,7 +78,7 @@ impl World {
                 return Ok("acknowledged");
             }
             let leads = waiting.partition.leader_epoch() == Some(waiting.end.epoch);
-            if fate == Some(Fate::Open) && (leads || self.random.percent(95)) {
+            if commit_status == Some(CommitStatus::Open) && (leads || self.random.percent(95)) {
                 producer.waiting = Some(waiting);
                 return Ok("waits");
             }

@@ -167,9 +167,9 @@ impl World {
             let needs_restart = |node: &Arc<Node>| {
                 let topics = node.topics().load_full();
                 let has_failed = |trouble: PartitionFault| trouble.kind == FaultKind::Failed;
-                node.metadata_trouble()
+                node.metadata_fault()
                     .is_some_and(|it| it.kind != FaultKind::Unavailable)
-                    || topics.partitions().any(|it| it.trouble().is_some_and(has_failed))
+                    || topics.partitions().any(|it| it.fault().is_some_and(has_failed))
             };
             if self.member(id).node.as_ref().is_some_and(needs_restart) {
                 self.stop(id, "restarted to recover its partitions", |member, _| {

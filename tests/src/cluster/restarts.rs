@@ -100,7 +100,7 @@ impl World {
             incarnation: member.incarnation,
             deadline: self.now + STOP_TIMEOUT_MS,
             demotions: node.begin_demotions(),
-            transfer: node.begin_hand_over(),
+            transfer: node.begin_leader_transfers(),
         };
         self.trace(|| format!("node {id} begins a controlled shutdown"));
         self.restarts.stops.insert(id, stop);

@@ -490,7 +490,7 @@ impl World {
         let topics = node.topics().load_full();
         let metadata = node.metadata_partition();
         for partition in topics.partitions().chain([&metadata]) {
-            let Some(fault) = partition.trouble() else { continue };
+            let Some(fault) = partition.fault() else { continue };
             let is_corrupt = fault.kind == FaultKind::Damaged;
             let is_explained = if is_corrupt { is_lossy } else { member.had_disk_errors() };
             if !is_explained {

@@ -154,7 +154,7 @@ impl World {
             };
             match kind {
                 FileKind::Derived => {
-                    let names = self.disk.look_at_names(&files.dir).unwrap_or_default();
+                    let names = self.disk.peek_names(&files.dir).unwrap_or_default();
                     let reader = partition.reader();
                     let is_whole = reader.start_offset() == 0 && reader.first_uncleaned() == 0;
                     for name in names.iter().filter(|name| is_derived(name, is_whole)) {
@@ -169,7 +169,7 @@ impl World {
         }
         if kind == FileKind::Journal {
             let dir = Path::new(DATA).join(JOURNAL_DIR);
-            let names = self.disk.look_at_names(&dir).unwrap_or_default();
+            let names = self.disk.peek_names(&dir).unwrap_or_default();
             found.extend(names.last().map(|name| Candidate {
                 kind,
                 group: None,
@@ -188,7 +188,7 @@ impl World {
             path,
             limit,
         } = candidate;
-        let Ok(content) = self.disk.look_at_device(path) else {
+        let Ok(content) = self.disk.peek_device(path) else {
             return false;
         };
         let mut limit = content.len().min(*limit);
@@ -225,7 +225,7 @@ impl World {
     /// Restores the flipped bit, unless the file has been rewritten.
     pub(crate) fn undo_flip(&mut self) {
         let Some(flip) = self.flip.take() else { return };
-        let content = self.disk.look_at_device(&flip.path).unwrap_or_default();
+        let content = self.disk.peek_device(&flip.path).unwrap_or_default();
         if content.get(flip.position) == Some(&flip.flipped) {
             let undone = self.disk.flip_bit(&flip.path, flip.position as u64, flip.bit);
             self.trace(format!("the flipped bit is restored: {undone:?}"));

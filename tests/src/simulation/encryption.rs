@@ -22,7 +22,7 @@ impl Keys {
         Keys {
             masters: Vec::new(),
             generated: 0,
-            entropy: Entropy::of_a_seed(seed),
+            entropy: Entropy::from_seed(seed),
         }
     }
 }

@@ -217,7 +217,7 @@ impl World {
         if let Some(running) = &self.running {
             running.node.flusher().pass();
             if self.has_ring && self.random.percent(30) {
-                running.node.flusher().tend_rings();
+                running.node.flusher().maintain_rings();
             }
         }
         if follows {
@@ -228,7 +228,7 @@ impl World {
     /// Lets the partition subscribers apply newly committed records.
     pub(crate) fn run_subscribers(&mut self) {
         if let Some(running) = &self.running {
-            running.node.errands().run_waiting();
+            running.node.task_pool().run_waiting();
         }
     }
 

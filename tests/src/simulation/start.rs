@@ -42,7 +42,7 @@ impl World {
                 Ok(node) => {
                     if self.has_ring {
                         node.use_rings(ring_settings(self.random.next()));
-                        node.let_rings_grow(MAX_RING_BYTES);
+                        node.set_ring_growth_limit(MAX_RING_BYTES);
                     }
                     let coordinators = Arc::new(self.coordinators(&node));
                     node.set_observer(coordinators.clone());

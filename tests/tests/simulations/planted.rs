@@ -4,7 +4,7 @@
 
 use std::ops::Range;
 
-use storage::planted::{Bug, Defect};
+use storage::planted::Bug;
 use weir_coordinator::service::planted::ServiceBug;
 use weir_tests::cluster::{
     FIRST_COMBINED, FIRST_WITH_SCENARIO, FIRST_WITH_TRANSACTIONS, Options, Scenario, Workload, run_from,
@@ -22,8 +22,8 @@ fn in_a_node(bug: Bug, seeds: Range<u64>) {
     });
 }
 
-fn in_a_node_with_a_ring(defect: Defect, seeds: Range<u64>) {
-    assert_caught(defect, seeds, "WEIR_SIM_RING", |seed, is_verbose| {
+fn in_a_node_with_a_ring(bug: Bug, seeds: Range<u64>) {
+    assert_caught(bug, seeds, "WEIR_SIM_RING", |seed, is_verbose| {
         simulation::run(seed, simulation::Options::with_ring(seed, is_verbose))
     });
 }
@@ -52,21 +52,21 @@ fn with_tie_breakers(bug: impl Plantable, seed: u64) {
     combined(bug, seed, |it| it.has_tie_breakers && it.tiered.is_none());
 }
 
-fn with_two_rings(defect: Defect, seed: u64) {
-    combined(defect, seed, |it| it.has_second_dir && it.has_rings);
+fn with_two_rings(bug: Bug, seed: u64) {
+    combined(bug, seed, |it| it.has_second_dir && it.has_rings);
 }
 
-fn with_snapshots(defect: Defect, seed: u64) {
-    combined(defect, seed, |it| it.has_snapshots && it.tiered.is_none());
+fn with_snapshots(bug: Bug, seed: u64) {
+    combined(bug, seed, |it| it.has_snapshots && it.tiered.is_none());
 }
 
-/// Defects of the sweep and the reader have tests in `consensus/tiered-storage/tests/remote`.
-fn with_tiering(defect: Defect, seed: u64) {
-    combined(defect, seed, |it| it.tiered.is_some());
+/// Bugs of the sweep and the reader have tests in `consensus/tiered-storage/tests/remote`.
+fn with_tiering(bug: Bug, seed: u64) {
+    combined(bug, seed, |it| it.tiered.is_some());
 }
 
-fn with_write_caching(defect: Defect, seed: u64) {
-    combined(defect, seed, |it| it.tiered == Some(Workload::Cached));
+fn with_write_caching(bug: Bug, seed: u64) {
+    combined(bug, seed, |it| it.tiered == Some(Workload::Cached));
 }
 
 /// For bugs that random faults would need hundreds of seeds to expose.
@@ -109,17 +109,17 @@ caught! {
     in_a_cluster:
     catches_ack_before_sync_in_a_cluster: AckBeforeSync in 1,
     catches_unreplicated_delete_records: DeletionKeptToItself in 1,
-    catches_replica_change_before_journaled_commit: DeedsNotNoted in 42,
+    catches_replica_change_before_journaled_commit: ReplicaChangesNotJournaled in 42,
     catches_removed_leader_not_stepping_down: LeaderOutsideItsMembers in 1,
     catches_early_removal_of_old_replicas: TargetDropsMembers in 1,
     catches_install_before_sync: InstallBeforeSync in 3,
     catches_decision_on_truncated_metadata: DecidedOnLostRecords in 2,
     catches_vote_after_losing_entries: LossForgotten in 140,
-    catches_unchanged_term_after_losing_entries: LeaderNotToldOfLoss in 35,
+    catches_unchanged_term_after_losing_entries: LossNotReportedToLeader in 35,
     catches_recreated_replica_keeping_old_log: SuccessorKeepsLog in 33,
     catches_producer_state_lost_at_failover: DedupeLostAtFailover in 0,
     catches_vote_lost_in_snapshot_install: InstallDropsVote in 2,
-    catches_membership_change_without_journaled_commit: NoCommitBesideEntries in 8,
+    catches_membership_change_without_journaled_commit: MembershipWithoutCommit in 8,
     catches_lowered_commit_index: CommitTakenBack in 69,
     catches_member_id_reused: MemberIdReused in 1,
     catches_ack_of_overwritten_batch: WaiterByOffset in 90,
@@ -128,7 +128,7 @@ caught! {
 }
 
 caught! {
-    with_tie_breakers, Defect:
+    with_tie_breakers:
     catches_acked_in_one_rack: AckedInOneRack in 43,
 }
 
@@ -138,7 +138,7 @@ caught! {
 }
 
 caught! {
-    with_snapshots, Defect:
+    with_snapshots:
     catches_trimmed_before_snapshot_is_synced: TrimmedBeforeSnapshotIsSynced in 87,
     catches_snapshot_loses_deletions: SnapshotLosesDeletions in 3,
 }
@@ -153,7 +153,7 @@ caught! {
     catches_init_without_epoch_bump: SuccessorSharesEpoch in 1,
     catches_init_with_transaction_still_open: SuccessorLeavesOpen in 4,
     catches_add_partitions_replacing_list: AddForgetsPartitions in 0,
-    catches_verification_of_unlisted_partition: UnlistedVouchedFor in 2,
+    catches_verification_of_unlisted_partition: UnlistedPartitionVerified in 2,
     catches_timeout_without_epoch_bump: TimeOutKeepsEpoch in 6,
     catches_loaded_transaction_without_timeout: LoadedNeverTimesOut in 1,
     catches_aborted_offsets_applied: AbortedOffsetsCount in 1,
@@ -172,12 +172,12 @@ caught! {
 }
 
 caught! {
-    with_two_rings, Defect:
-    catches_second_ring_not_replayed: FurtherRingNotReplayed in 271,
+    with_two_rings:
+    catches_second_ring_not_replayed: SecondaryRingNotReplayed in 271,
 }
 
 caught! {
-    with_tiering, Defect:
+    with_tiering:
     catches_upload_before_leader_commits: RemoteRoundBeforeEstablished in 59,
     catches_remote_upload_above_watermark: RemoteUploadAboveWatermark in 1,
     catches_remote_upload_of_open_transaction: RemoteUploadOfOpenTransaction in 1,
@@ -216,21 +216,21 @@ caught! {
 }
 
 caught! {
-    with_write_caching, Defect:
+    with_write_caching:
     catches_remote_upload_unsynced: RemoteUploadUnsynced in 36,
 }
 
 #[test]
 fn catches_deletion_on_unconfirmed_settings() {
-    in_a_scenario(Defect::DeletesOnUnconfirmedSettings, Scenario::StaleLeader);
+    in_a_scenario(Bug::DeletesOnUnconfirmedSettings, Scenario::StaleLeader);
 }
 
 #[test]
 fn catches_compaction_on_unconfirmed_settings() {
-    in_a_scenario(Defect::DeletesOnUnconfirmedSettings, Scenario::StaleCleaner);
+    in_a_scenario(Bug::DeletesOnUnconfirmedSettings, Scenario::StaleCleaner);
 }
 
 #[test]
 fn catches_ring_freed_before_sync() {
-    in_a_node_with_a_ring(Defect::RingFreedBeforeSync, 0..100);
+    in_a_node_with_a_ring(Bug::RingFreedBeforeSync, 0..100);
 }

@@ -20,7 +20,7 @@ use crate::kafka::log_dir::{LogDir, USES_ZOOKEEPER_MESSAGE};
 use crate::kafka::metadata::{Cluster, MetadataLog};
 use crate::kafka::replica::{Replica, read_topic_id};
 use crate::leader_replica::{PartitionState, ReplicaEnd};
-use crate::settings::{Judge, filter_settings};
+use crate::settings::{SettingsValidator, filter_settings};
 use crate::{Result, workers};
 use notes::Notes;
 
@@ -85,13 +85,18 @@ pub(crate) struct Partition {
 impl Plan {
     /// Plans to merge one cluster's directories into a single node. `paths` must not be empty. `node_id` defaults to
     /// the lowest id of a node with partitions.
-    pub fn of(paths: &[PathBuf], node_id: Option<i32>, validate: Judge<'_>) -> Result<Self> {
+    pub fn of(paths: &[PathBuf], node_id: Option<i32>, validate: SettingsValidator<'_>) -> Result<Self> {
         Plan::build(open_dirs(paths)?, node_id, None, validate)
     }
 
     /// With `nodes`, plans only this node's partitions. The other nodes' entries in `dirs` must then list no
     /// partitions.
-    fn build(dirs: Vec<LogDir>, node_id: Option<i32>, nodes: Option<SeedNodes>, validate: Judge<'_>) -> Result<Self> {
+    fn build(
+        dirs: Vec<LogDir>,
+        node_id: Option<i32>,
+        nodes: Option<SeedNodes>,
+        validate: SettingsValidator<'_>,
+    ) -> Result<Self> {
         let mut notes = Notes::default();
         let cluster = newest_metadata(&dirs, &mut notes)?;
         let Cluster {

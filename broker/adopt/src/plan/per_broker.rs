@@ -15,12 +15,17 @@ use crate::error::unusable;
 use crate::kafka::metadata::Cluster;
 use crate::kafka::replica::Replica;
 use crate::leader_replica::PartitionState;
-use crate::settings::Judge;
+use crate::settings::SettingsValidator;
 
 impl Plan {
     /// Plans the adoption of one of `nodes`, which keeps its id. `own` lists its directories and must not be empty.
     /// Only metadata is read from the `from` directories.
-    pub fn of_node(own: &[PathBuf], from: &[PathBuf], nodes: SeedNodes, validate: Judge<'_>) -> Result<Self> {
+    pub fn of_node(
+        own: &[PathBuf],
+        from: &[PathBuf],
+        nodes: SeedNodes,
+        validate: SettingsValidator<'_>,
+    ) -> Result<Self> {
         let mut dirs = open_dirs(&[own, from].concat())?;
         let count = dirs.iter().take_while(|dir| own.contains(&dir.path)).count();
         let (mine, others) = dirs.split_at_mut(count);

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use node::metadata::decide::says_table;
+use node::metadata::decide::is_table_config;
 use node::metadata::decide::seeding::{SeedLayout, SeedNodes};
 use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
 use storage::journal::GroupId;
@@ -34,7 +34,11 @@ pub(super) fn compute(plan: &Plan, nodes: &SeedNodes, share_states: Uuid) -> See
         let topic_start = next;
         for range in &topic.ranges {
             // A table's partitions stay together.
-            let first = if says_table(&topic.settings) { topic_start } else { next };
+            let first = if is_table_config(&topic.settings) {
+                topic_start
+            } else {
+                next
+            };
             let rotated = brokers.iter().cycle().skip(first % brokers.len());
             let replicas = match is_kept {
                 true => range.replicas.clone(),

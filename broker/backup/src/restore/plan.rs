@@ -7,13 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use node::metadata::decide::says_table;
+use node::metadata::decide::is_table_config;
 use node::metadata::decide::seeding::SeedLayout;
 use node::metadata::record::Record;
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC, is_internal_topic};
 use storage::journal::GroupId;
 use uuid::Uuid;
-use weir_settings::says_tiered;
+use weir_settings::is_tiered_config;
 
 use super::range::RestoreRange;
 use super::{Restored, Wanted, retention, table_transactions, unique};
@@ -116,7 +116,7 @@ impl Plan {
             }
         }
         let decisions = topics.extract_if(.., |it| it.name == TABLE_COMMITS_TOPIC).next();
-        let decisions = decisions.filter(|_| topics.iter().any(|topic| says_table(&topic.settings)));
+        let decisions = decisions.filter(|_| topics.iter().any(|topic| is_table_config(&topic.settings)));
         for (note, name) in topics.iter().chain(&decisions).flat_map(|topic| &topic.notes) {
             notes.entry(note).or_default().push(name.clone());
         }
@@ -336,7 +336,7 @@ impl AdjacentBackups {
 impl Topic {
     /// Returns whether tiering was enabled.
     pub(super) fn turn_tiering_off(&mut self) -> bool {
-        let was_tiered = says_tiered(&self.settings);
+        let was_tiered = is_tiered_config(&self.settings);
         if was_tiered {
             self.settings.remove(TIERING_SETTING);
             self.settings.remove("remote.log.copy.disable");

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{BrokerId, FetchRequest, TopicName};
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC, TRANSACTION_STATE_TOPIC};
-use weir_settings::says_tiered;
+use weir_settings::is_tiered_config;
 
 use super::{Fetched, ListedTopic, Offsets, Source, TopicSettings, cluster_state, hidden, transactions};
 use crate::manifest::ClusterState;
@@ -89,7 +89,7 @@ impl ClusterSource {
     }
 
     async fn is_tiered(&self, topic: &ListedTopic) -> bool {
-        matches!(self.describe(topic).await, Ok(Some(it)) if says_tiered(&it.settings))
+        matches!(self.describe(topic).await, Ok(Some(it)) if is_tiered_config(&it.settings))
     }
 
     /// A single fetch attempt. A failure invalidates the cached leader.

@@ -129,7 +129,7 @@ impl<S: Source> BackupRun<'_, S> {
                 notes: [format_notes(self.notes.take()), manifest.others.left_out].concat(),
             });
         }
-        Err(Error::Restless(abbreviate_list(&unfinished)))
+        Err(Error::KeepsChanging(abbreviate_list(&unfinished)))
     }
 
     /// Loads the newest backup's topics by id, without the segments that cannot be reused.

@@ -79,7 +79,7 @@ pub(super) async fn collect_state(
 /// Returns the end offsets of the tiered topics. They are only informational, so a partition without a leader gets 0
 /// instead of causing a failure.
 async fn log_ends(cluster: &Cluster, topics: &[Topic]) -> BTreeMap<Uuid, Vec<i64>> {
-    let tiered = || topics.iter().filter(|it| weir_settings::says_tiered(&it.settings));
+    let tiered = || topics.iter().filter(|it| weir_settings::is_tiered_config(&it.settings));
     let partitions =
         |topic: &Topic| Vec::from_iter((0..topic.partitions.len() as i32).map(|it| (topic.name.clone(), it)));
     let queries: Vec<_> = tiered()
@@ -87,7 +87,7 @@ async fn log_ends(cluster: &Cluster, topics: &[Topic]) -> BTreeMap<Uuid, Vec<i64
         .map(|it| (it, OffsetSpec::Latest))
         .collect();
     let mut found = cluster
-        .offsets_at_hand_with(&queries, IfDeleted::Skip)
+        .offsets_by_partition_with(&queries, IfDeleted::Skip)
         .await
         .unwrap_or_default();
     let mut end = |partition| found.remove(&partition).and_then(|it| it.ok()?).unwrap_or(0);

@@ -77,7 +77,6 @@ impl StateSaver {
     }
 
     /// Records in the state that [`answer_probes`](crate::answer_probes) runs at this interval.
-    #[doc(hidden)]
     pub fn set_probe_interval(&mut self, interval: Duration) {
         self.probe_interval_ms = Some(interval.as_millis() as u64);
     }

@@ -119,7 +119,7 @@ async fn known_end_offsets(
     partitions: &[TopicPartition],
 ) -> Result<BTreeMap<TopicPartition, Option<i64>>, ToolError> {
     let specs = offset_queries(partitions, OffsetSpec::Latest);
-    let ends = cluster.offsets_at_hand(&specs).await?;
+    let ends = cluster.offsets_by_partition(&specs).await?;
     Ok(ends.into_iter().filter_map(|(it, end)| Some((it, end.ok()?))).collect())
 }
 

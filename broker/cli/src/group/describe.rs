@@ -100,7 +100,7 @@ async fn describe(cluster: &Arc<Cluster>, name: &str, output: &OutputArgs) -> Re
         Ok(group) => group,
         Err(problem) => return Err(with_group_hint(cluster, name, problem).await),
     };
-    let progress = GroupProgress::ask(cluster, name, group.kind).await?;
+    let progress = GroupProgress::fetch(cluster, name, group.kind).await?;
     let assigned = group.members.iter().flat_map(|member| &member.partitions);
     let partitions: BTreeSet<&TopicPartition> = progress.partitions().chain(assigned).collect();
     // Committed offsets can outlive a deleted topic, which has no end offsets to query.

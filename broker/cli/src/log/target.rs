@@ -12,7 +12,7 @@ use storage::log::{LogError, LogFiles, StopKind};
 
 use super::{KeyArgs, file_name};
 use node::dirs::roster::{Roster, boot_id_of_stopped};
-use node::metadata::decide::says_table;
+use node::metadata::decide::is_table_config;
 use node::metadata::image::ResourceType;
 use node::{
     METADATA_TOPIC, METADATA_TOPIC_ID, Meta, future_of, is_partition_name, read_meta, replay_files, stop_kind,
@@ -109,7 +109,7 @@ impl LockedDataDir {
         let text = |error: &dyn std::fmt::Display| error.to_string();
         let read = |dir: &Path| {
             // Any of a node's log directories selects the whole node.
-            let dir = &Roster::first_beside(&*disk, dir).unwrap_or_else(|| dir.to_owned());
+            let dir = &Roster::primary_dir_of(&*disk, dir).unwrap_or_else(|| dir.to_owned());
             let disk = encryption::for_tool(disk.clone(), dir, key.source().as_ref()).map_err(|error| text(&error))?;
             let meta = read_meta(&*disk, dir).map_err(|error| text(&error))?;
             Ok::<_, String>(meta.map(|meta| (dir.clone(), disk, meta)))
@@ -216,7 +216,7 @@ impl LockedDataDir {
     pub(super) fn online_log_dirs(&self) -> Vec<&Path> {
         let others = self.roster.iter().flat_map(|roster| {
             let listed = roster.listed.iter();
-            listed.filter(|it| roster.why_not_of(&*self.disk, it, &self.data_dir).is_none())
+            listed.filter(|it| roster.mismatch_reason(&*self.disk, it, &self.data_dir).is_none())
         });
         std::iter::once(&*self.data_dir)
             .chain(others.map(|it| &*it.path))
@@ -236,7 +236,7 @@ impl LockedDataDir {
                 let offline = |why| format!("the directory {} is offline: {why}", listed.path.display());
                 (
                     &listed.path,
-                    roster.why_not_of(&*self.disk, listed, &self.data_dir).map(offline),
+                    roster.mismatch_reason(&*self.disk, listed, &self.data_dir).map(offline),
                 )
             }
             None if home.dir.is_nil() => (&self.data_dir, None),
@@ -291,7 +291,7 @@ impl LockedDataDir {
         let image =
             replay_files(&files, verified.next_offset, &self.meta.cluster_id).map_err(|error| error.to_string())?;
         for topic in image.topics() {
-            tables.extend(says_table(image.overrides(ResourceType::Topic, &topic.name)).then_some(topic.id));
+            tables.extend(is_table_config(image.overrides(ResourceType::Topic, &topic.name)).then_some(topic.id));
             for (partition, number) in topic.partitions.iter().zip(0..) {
                 if partition.replicas.contains(&self.meta.node_id) {
                     let id = GroupId {

@@ -52,7 +52,7 @@ fn data_dir_after(stop: StopKind) -> tempfile::TempDir {
         seed: RING_ID,
         is_eager: true,
     });
-    node.flusher().tend_rings();
+    node.flusher().maintain_rings();
     for (index, count) in [(0, 3), (1, 2)] {
         let partition = node.topics().partition("t", index).unwrap();
         for value in 0..count {
@@ -61,7 +61,7 @@ fn data_dir_after(stop: StopKind) -> tempfile::TempDir {
             let bytes = batch.build();
             let batch = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
             node.append(&partition, &batch).unwrap();
-            while node.go_on() {}
+            while node.run_once() {}
         }
     }
     match stop {
@@ -82,7 +82,7 @@ fn create_topic(node: &Node, name: &str, partitions: i32) {
     let mut records = vec![Record::Topic(TopicRecord { name, topic_id })];
     records.extend((0..partitions).map(|index| Record::Partition(partition.record(topic_id, index))));
     node.propose(|_| Decision { records, response: () }).unwrap();
-    while node.go_on() {}
+    while node.run_once() {}
 }
 
 fn copy_dir(disk: &dyn Disk, from: &Path, to: &Path) {

@@ -187,7 +187,7 @@ fn verify_log(
     let verified = match target.verify(partition, journal) {
         Ok(verified) => verified,
         Err(error) => {
-            let is_inconclusive = error.says_nothing();
+            let is_inconclusive = error.may_be_transient();
             return VerifiedLog {
                 name: partition.name.clone(),
                 damage: (!is_inconclusive).then(|| format!("cannot be read: {error}")),

@@ -17,7 +17,6 @@ const MAX_DELETES_PER_REQUEST: usize = 500;
 impl Cluster {
     /// Whether the broker reports that this client may not read a topic's settings. Unlike a refused request, asking
     /// is not audited.
-    #[doc(hidden)]
     pub async fn denies_topic_configs(&self, name: &str) -> Result<bool, ClientError> {
         const AUTHORIZED_OPERATIONS_VERSION: i16 = 8;
         let connection = self.any().await?;

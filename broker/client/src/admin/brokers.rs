@@ -64,7 +64,6 @@ impl Cluster {
     }
 
     /// Like [`Cluster::reassign_with`], but can skip deleted topics.
-    #[doc(hidden)]
     pub async fn start_reassignment(
         &self,
         targets: &[(TopicPartition, Vec<i32>)],

@@ -8,7 +8,6 @@ use super::topics::Topic;
 use crate::{ClientError, Cluster, ErrorCode};
 
 /// How a request about several topics treats one that does not exist.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IfDeleted {
     /// For topics that the user named.
@@ -31,7 +30,6 @@ impl IfDeleted {
 
 impl Cluster {
     /// Removes the topics that were deleted since they were listed, even if their names are in use again.
-    #[doc(hidden)]
     pub async fn retain_existing(&self, listed: &mut Vec<Topic>) -> Result<(), ClientError> {
         let current = self.topics().await?;
         // Old brokers report no ids.
@@ -41,7 +39,6 @@ impl Cluster {
     }
 
     /// Whether a listed topic has been deleted. False if that cannot be determined.
-    #[doc(hidden)]
     pub async fn is_deleted(&self, name: &str, id: Uuid) -> bool {
         match self.topic(name).await {
             Ok(current) => current.id != id,

@@ -44,7 +44,7 @@ pub struct LogDir {
     /// Number of stray partition directories, whose topics are not in the metadata (Weir only).
     pub strays: u32,
     /// A fault that prevents the broker from changing the cluster metadata (Weir only).
-    pub metadata_trouble: Option<PartitionFault>,
+    pub metadata_fault: Option<PartitionFault>,
 }
 
 impl Cluster {
@@ -157,7 +157,7 @@ impl Disks {
             error,
             space: bytes(dir.total_bytes).zip(bytes(dir.usable_bytes)),
             strays: strays_of(&dir.unknown_tagged_fields),
-            metadata_trouble: PartitionFault::from_tagged(&dir.unknown_tagged_fields),
+            metadata_fault: PartitionFault::from_tagged(&dir.unknown_tagged_fields),
         });
         for topic in &dir.topics {
             for partition in topic.partitions.iter().filter(|it| !it.is_future_key) {

@@ -25,7 +25,6 @@ mod users;
 pub use brokers::SURVIVOR_TAG;
 pub use cluster_info::{ApiRange, ClusterInfo, Feature};
 pub use configs::{ConfigChange, ConfigEntry, ConfigSource, Resource, ResourceKind};
-#[doc(hidden)]
 pub use deleted_topics::IfDeleted;
 pub use groups::{Committed, GroupDescription, GroupMember, ListedGroup};
 pub use log_dirs::{Disks, LogDir, NODE_TAG};
@@ -34,7 +33,6 @@ pub use quotas::QuotaEntity;
 pub use rebalance::REBALANCE_TAG;
 pub use remote_repair::REMOTE_REPAIR_TAG;
 pub use share_groups::ShareOffset;
-#[doc(hidden)]
 pub use stalls::{STALLS_TAG, StallReport};
 pub use tables::{TABLES_TAG, TableProblem};
 pub use tie_breakers::{TIE_BREAKER_TAG, TieBreakerChange, TieBreakerState};

@@ -67,16 +67,15 @@ impl Cluster {
 
     /// Like [`Cluster::offsets`], but returns a result per partition instead of retrying, so an offline partition does
     /// not fail the rest.
-    pub async fn offsets_at_hand(
+    pub async fn offsets_by_partition(
         &self,
         queries: &[(TopicPartition, OffsetSpec)],
     ) -> Result<BTreeMap<TopicPartition, Result<Option<i64>, ClientError>>, ClientError> {
-        self.offsets_at_hand_with(queries, IfDeleted::Fail).await
+        self.offsets_by_partition_with(queries, IfDeleted::Fail).await
     }
 
-    /// Like [`Cluster::offsets_at_hand`], but can omit deleted topics.
-    #[doc(hidden)]
-    pub async fn offsets_at_hand_with(
+    /// Like [`Cluster::offsets_by_partition`], but can omit deleted topics.
+    pub async fn offsets_by_partition_with(
         &self,
         queries: &[(TopicPartition, OffsetSpec)],
         if_deleted: IfDeleted,

@@ -55,7 +55,6 @@ impl StallReport {
 
 impl Cluster {
     /// The stalled work of a broker.
-    #[doc(hidden)]
     pub async fn stalls(&self, broker: i32) -> Result<Vec<StallReport>, ClientError> {
         let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
         let response = self.log_dirs_of(broker, &request).await?;

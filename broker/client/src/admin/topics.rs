@@ -159,7 +159,6 @@ impl Cluster {
     }
 
     /// Lists the topics again after a pause if a partition has no leader, because it may only be changing its leader.
-    #[doc(hidden)]
     pub async fn relist_if_leaderless(&self, listed: &mut Vec<Topic>) -> Result<(), ClientError> {
         let mut partitions = listed.iter().flat_map(|topic| &topic.partitions);
         if partitions.any(|it| it.leader.is_none()) {

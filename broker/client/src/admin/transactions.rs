@@ -123,7 +123,6 @@ impl Cluster {
     }
 
     /// Like [`Cluster::open_transactions`], but can omit deleted topics.
-    #[doc(hidden)]
     pub async fn open_transactions_with(
         &self,
         partitions: &[TopicPartition],

@@ -52,7 +52,6 @@ pub fn check_response(key: i16, version: i16, body: &[u8]) -> Result<(), DecodeE
 }
 
 /// Validates a response body, and visits its error codes other than 0, except those in tagged fields.
-#[doc(hidden)]
 pub fn visit_error_codes(
     key: i16,
     version: i16,

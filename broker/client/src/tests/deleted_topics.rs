@@ -33,11 +33,14 @@ async fn a_deleted_topic_is_skipped_only_on_request_and_other_errors_remain() {
         [(DELETED_TOPIC, 0), (TOPIC, 0), (TOPIC, 1), (TOPIC, 2)].map(|(name, index)| (name.to_owned(), index));
     let queries = partitions.clone().map(|it| (it, OffsetSpec::Latest));
 
-    let found = cluster.offsets_at_hand_with(&queries, IfDeleted::Skip).await.unwrap();
+    let found = cluster
+        .offsets_by_partition_with(&queries, IfDeleted::Skip)
+        .await
+        .unwrap();
     let found: Vec<_> = found.into_values().map(|it| it.map_err(|error| error.code())).collect();
     assert_eq!(found, [Ok(Some(7)), Err(Some(ErrorCode(STORAGE_ERROR)))]);
     assert_eq!(
-        cluster.offsets_at_hand(&queries).await.unwrap_err().code(),
+        cluster.offsets_by_partition(&queries).await.unwrap_err().code(),
         Some(UNKNOWN)
     );
 

@@ -290,7 +290,7 @@ async fn consumer_skips_records_deleted_by_retention() {
     assert_eq!(offsets, [0, 5, 6]);
 }
 
-/// `offsets_at_hand` returns immediately, whereas `offsets` retries and then fails.
+/// `offsets_by_partition` returns immediately, whereas `offsets` retries and then fails.
 #[tokio::test]
 async fn offset_lookup_returns_per_partition_errors() {
     let broker = FakeBroker::start(TOPIC, 2, |request| {
@@ -312,7 +312,7 @@ async fn offset_lookup_returns_per_partition_errors() {
     let cluster = cluster_with(&broker, LONG_TIMEOUT).await;
     let queries: Vec<_> = (0..2).map(|it| ((TOPIC.to_owned(), it), OffsetSpec::Latest)).collect();
     let begin = Instant::now();
-    let found = cluster.offsets_at_hand(&queries).await.unwrap();
+    let found = cluster.offsets_by_partition(&queries).await.unwrap();
     assert!(begin.elapsed() < LONG_TIMEOUT / 2);
     assert!(matches!(found[&queries[0].0], Ok(Some(7))));
     let error = found[&queries[1].0].as_ref().unwrap_err();

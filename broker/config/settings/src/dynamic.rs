@@ -4,8 +4,6 @@ use weir_metadata::image::Overrides;
 
 use super::error::ConfigError;
 
-const LOG_TARGET: &str = "broker::node::config::dynamic";
-
 /// Returns `config` with new dynamic settings, which `with` validates and applies. Per-broker values override
 /// cluster-wide values. Stored values that this release or the broker's properties file no longer allows are skipped
 /// with a warning.
@@ -19,7 +17,7 @@ pub fn with_sound<C: Clone>(
         Ok(config) => return config,
         Err(error) => error,
     };
-    tracing::warn!(target: LOG_TARGET, %error, "the dynamic broker configuration is invalid; applying only its valid settings");
+    tracing::warn!(%error, "the dynamic broker configuration is invalid; applying only its valid settings");
     let empty = Overrides::new();
     let mut kept = [Overrides::new(), Overrides::new()];
     let mut best = with(config, &empty, &empty).unwrap_or_else(|_| config.clone());
@@ -30,7 +28,7 @@ pub fn with_sound<C: Clone>(
         match with(config, &candidate[0], &candidate[1]) {
             Ok(config) => (best, kept) = (config, candidate),
             Err(error) => {
-                tracing::warn!(target: LOG_TARGET, %name, %error, "ignoring an invalid dynamic broker setting")
+                tracing::warn!(%name, %error, "ignoring an invalid dynamic broker setting")
             }
         }
     }

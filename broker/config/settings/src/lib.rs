@@ -40,7 +40,7 @@ pub use node::{CleanerConfig, LogConfig, NodeConfig, ProducersConfig};
 pub use partition_settings::{CatchUpRules, InSyncRules, PartitionSettings, RowCheck, TopicSettings};
 pub use partitions::{ConfiguredTopics, metadata_partition};
 pub use rebalance::rebalance_settings;
-pub use remote_checks::{check_local_retention, check_tiering, says_tiered};
+pub use remote_checks::{check_local_retention, check_tiering, is_tiered_config};
 pub use remote_rules::RemoteRules;
 pub use settings::{Assignment, Origin, Settings};
 pub use similarity::keeps_unit;

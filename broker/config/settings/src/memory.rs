@@ -12,7 +12,6 @@ const COUNTED_LIMITS: [(&str, Budget, usize); 3] = [
     ("weir.max.groups", Budget::Offsets, 512),
 ];
 
-#[doc(hidden)]
 impl Settings {
     /// `weir.memory.bytes`, or else the memory available to this process.
     pub fn total_memory(&self) -> Option<usize> {

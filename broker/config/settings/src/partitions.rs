@@ -224,7 +224,7 @@ fn log_config(node: &NodeConfig, topic: &TopicConfig, producers: &ProducerBudget
         file_delete_delay_ms: topic.file_delete_delay_ms,
         producer_expiration_ms: i64::try_from(node.producers.id_expiration_ms).unwrap_or(i64::MAX),
         max_producers: node.producers.max_ids_per_partition,
-        producer_room: producers.clone(),
+        producer_budget: producers.clone(),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Validates the tiering settings of a topic. Where Kafka has the same rule, the message is Kafka's.
 
-use weir_metadata::decide::{Refusal, RefusalKind, says_table};
+use weir_metadata::decide::{Refusal, RefusalKind, is_table_config};
 use weir_metadata::image::Overrides;
 use weir_metadata::image::config::is_true;
 use weir_metadata::topic_name::is_internal_topic;
@@ -11,7 +11,7 @@ use super::{Settings, Value};
 const UNITS: [&str; 2] = ["bytes", "ms"];
 
 /// Whether a topic with these settings is tiered.
-pub fn says_tiered(overrides: &Overrides) -> bool {
+pub fn is_tiered_config(overrides: &Overrides) -> bool {
     is_true(overrides, "remote.storage.enable")
 }
 
@@ -28,7 +28,7 @@ pub fn check_tiering(
         overrides,
         kind: TopicKind::User,
     };
-    let checked = match (says_tiered(current), says_tiered(overrides)) {
+    let checked = match (is_tiered_config(current), is_tiered_config(overrides)) {
         (false, false) => Ok(()),
         (true, false) => require(
             values.value("remote.log.delete.on.disable") == Value::Bool(true),
@@ -118,7 +118,7 @@ fn check_tiered_topic(values: &Effective<'_>, topic: &str) -> Result<(), String>
 
 fn reject_table_conversion(overrides: &Overrides, current: &Overrides) -> Result<(), String> {
     require(
-        !says_table(overrides) || says_table(current),
+        !is_table_config(overrides) || is_table_config(current),
         "A tiered topic cannot become a table, because a table needs its whole log on the local disk: copy it to a new table.",
     )
 }

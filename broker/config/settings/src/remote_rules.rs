@@ -1,6 +1,6 @@
 //! A topic's resolved tiered storage settings.
 
-use weir_metadata::decide::says_table;
+use weir_metadata::decide::is_table_config;
 use weir_metadata::image::Overrides;
 use weir_metadata::image::config::is_true;
 
@@ -50,7 +50,7 @@ impl RemoteRules {
         overrides: &Overrides,
         inherited: impl Fn(&str) -> Option<i64>,
     ) -> Self {
-        let (is_enabled, is_table) = (is_true(overrides, "remote.storage.enable"), says_table(overrides));
+        let (is_enabled, is_table) = (is_true(overrides, "remote.storage.enable"), is_table_config(overrides));
         let flags = RemoteRules {
             is_enabled,
             is_table,

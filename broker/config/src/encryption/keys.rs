@@ -18,8 +18,6 @@ use zeroize::Zeroizing;
 use super::KeyError;
 use crate::KeySource;
 
-const LOG_TARGET: &str = "broker::encryption::keys";
-
 /// Maximum size of a key file or a key command's output.
 const MAX_BYTES: usize = 64 << 10;
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
@@ -29,7 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Like [`read`], but rejects a key file inside the data directory `dir`.
 pub(super) fn load(source: &KeySource, dir: &Path) -> Result<Vec<MasterKey>, KeyError> {
     match source {
-        KeySource::File(path) if is_inside(path, dir) => Err(KeyError::BesideTheData(path.clone())),
+        KeySource::File(path) if is_inside(path, dir) => Err(KeyError::InsideDataDir(path.clone())),
         _ => read(source),
     }
 }
@@ -54,7 +52,7 @@ fn is_inside(path: &Path, dir: &Path) -> bool {
 fn read_file(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
     let file = File::open(path)?;
     if file.metadata()?.permissions().mode() & 0o004 != 0 {
-        tracing::warn!(target: LOG_TARGET, file = %path.display(), "the key file is world-readable: run chmod o-r on it");
+        tracing::warn!(file = %path.display(), "the key file is world-readable: run chmod o-r on it");
     }
     read_bounded(file)
 }

@@ -19,8 +19,6 @@ use storage::disk::encrypted::{Conversion, Converted, EncryptedDisk, EncryptionE
 
 use crate::KeySource;
 
-const LOG_TARGET: &str = "broker::encryption";
-
 /// An error in loading a key, or in opening or converting a data directory.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
@@ -38,7 +36,7 @@ pub enum KeyError {
     },
     /// The key file is inside the data directory, so it would be stolen with the data.
     #[error("the key file {0} is inside the data directory, where it protects nothing: move it to another disk")]
-    BesideTheData(PathBuf),
+    InsideDataDir(PathBuf),
     /// A tool was run on an encrypted directory without a key.
     #[error("{0} is encrypted: pass its key with --key-file or --key-command")]
     NotGiven(PathBuf),
@@ -84,7 +82,7 @@ pub fn for_disks(
     }
     let masters = keys::load(source, dir)?;
     let disk = EncryptedDisk::open(disk, dir, &masters, Entropy::of_the_system())?;
-    tracing::info!(target: LOG_TARGET, key = masters[0].fingerprint(), "the data directory is encrypted");
+    tracing::info!(key = masters[0].fingerprint(), "the data directory is encrypted");
     Ok(disks.into_iter().map(|below| Arc::new(disk.over(below)) as _).collect())
 }
 
@@ -102,7 +100,7 @@ pub fn convert(disk: Arc<dyn Disk>, dir: &Path, source: &KeySource, encrypts: bo
     let mut further = Vec::new();
     if let Some(roster) = Roster::read(&*disk, dir)? {
         for listed in &roster.listed {
-            match roster.why_not_of(&*disk, listed, dir) {
+            match roster.mismatch_reason(&*disk, listed, dir) {
                 Some(why) => return Err(KeyError::Absent(listed.path.clone(), why)),
                 None => further.push(listed.path.clone()),
             }

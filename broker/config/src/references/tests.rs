@@ -1,12 +1,12 @@
 use std::path::Path;
 
-use super::{Outside, resolve};
+use super::{ExternalSources, resolve};
 use crate::tests::{in_file, start};
 
 /// Has one variable and two files.
 struct FakeEnvironment;
 
-impl Outside for FakeEnvironment {
+impl ExternalSources for FakeEnvironment {
     fn variable(&self, name: &str) -> Option<String> {
         (name == "NODE").then(|| "7".to_owned())
     }

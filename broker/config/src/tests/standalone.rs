@@ -12,7 +12,7 @@ fn startup_error(file: &[(&str, &str)]) -> Option<String> {
         "here" | "10.0.0.2" => vec![[10, 0, 0, 2].into()],
         _ => Vec::new(),
     };
-    broker(file).refusal_to_start_alone(&local)
+    broker(file).standalone_start_error(&local)
 }
 
 fn with_bootstrap(node_id: &str, server: &str, controller: &str) -> Option<String> {

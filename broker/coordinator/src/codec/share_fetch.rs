@@ -229,6 +229,3 @@ fn put_error(out: &mut Writer, refused: Option<&Refused>) {
     let refused = refused.filter(|refused| !is_denied(refused.error));
     out.nullable_string(refused.map(|refused| &*refused.message));
 }
-
-// Aliases kept for API compatibility.
-pub use PartitionResponse as Answered;

@@ -218,9 +218,6 @@ fn read_spans(reader: &mut Reader<'_>) -> Result<Vec<Span>, DecodeError> {
     })
 }
 
-// Aliases kept for API compatibility.
-pub use StateResult as Told;
-
 #[cfg(test)]
 mod tests {
     use super::*;

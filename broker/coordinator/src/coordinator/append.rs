@@ -14,8 +14,6 @@ use crate::error_codes::of_append;
 use crate::machine::{MAX_BATCH_BYTES, VerifiedProducer};
 use node::{Commit, Node, Partition};
 
-const LOG_TARGET: &str = "broker::coordinator::append";
-
 /// The base offset and the end of the appended batch.
 type AppendResult = Result<(i64, BatchEnd), ResponseError>;
 
@@ -105,7 +103,7 @@ impl Appender<'_> {
         }
         // Do not defer the flush in a replicated partition: most leader changes would lose the record, and the next
         // coordinator would repeat the work that the record marks as done.
-        let appended = match flush == FlushUrgency::Deferred && !self.partition.has_company() {
+        let appended = match flush == FlushUrgency::Deferred && !self.partition.may_be_replicated() {
             true => self.node.append_past_gate(self.partition, batch, self.leader_epoch),
             false => self.node.append_in_lead(self.partition, batch, self.leader_epoch),
         };
@@ -129,8 +127,8 @@ impl Appender<'_> {
     }
 
     fn log_failure(&self, error: &dyn Display) {
-        if let Some(repeated) = self.node.may_say("a coordinator's records", error) {
-            tracing::warn!(target: LOG_TARGET, partition = %self.partition, %error, repeated, "cannot append coordinator records");
+        if let Some(repeated) = self.node.allow_log("a coordinator's records", error) {
+            tracing::warn!(partition = %self.partition, %error, repeated, "cannot append coordinator records");
         }
     }
 }

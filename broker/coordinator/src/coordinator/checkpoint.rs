@@ -21,8 +21,6 @@ use crate::machine::{Machine, Now};
 
 pub(super) use storage::log::GROUP_CHECKPOINT as FILE;
 
-const LOG_TARGET: &str = "broker::coordinator::checkpoint";
-
 /// The minimum number of new records that triggers a checkpoint.
 const MIN_RECORDS_SINCE_CHECKPOINT: i64 = 20_000;
 /// The minimum number of new log bytes that triggers a checkpoint, regardless of the record count.
@@ -84,23 +82,23 @@ pub(super) fn restore(shard: &mut impl Machine, reader: &Arc<LogReader>, now: No
         Ok(content) => content,
         Err(error) => {
             if error.kind() != std::io::ErrorKind::NotFound {
-                tracing::warn!(target: LOG_TARGET, path = %path.display(), %error, "cannot read the coordinator checkpoint; replaying the whole log");
+                tracing::warn!(path = %path.display(), %error, "cannot read the coordinator checkpoint; replaying the whole log");
             }
             return LastCheckpoint::default();
         }
     };
     let Some((applied, epoch, checkpoint)) = split_header(&content) else {
-        tracing::warn!(target: LOG_TARGET, path = %path.display(), "the coordinator checkpoint is truncated; replaying the whole log");
+        tracing::warn!(path = %path.display(), "the coordinator checkpoint is truncated; replaying the whole log");
         return LastCheckpoint::default();
     };
     let in_log = reader.start_offset()..=reader.high_watermark().offset;
     if !in_log.contains(&applied) || reader.epoch_of(applied - 1) != Some(epoch) {
-        tracing::warn!(target: LOG_TARGET, path = %path.display(), applied, "the coordinator checkpoint does not match the log; replaying the whole log");
+        tracing::warn!(path = %path.display(), applied, "the coordinator checkpoint does not match the log; replaying the whole log");
         return LastCheckpoint::default();
     }
     if applied < reader.first_uncleaned() {
         // Compaction may have removed the tombstone of a key in the checkpoint, so only a full replay is correct.
-        tracing::info!(target: LOG_TARGET, path = %path.display(), applied, "the log was compacted past the coordinator checkpoint; replaying the whole log");
+        tracing::info!(path = %path.display(), applied, "the log was compacted past the coordinator checkpoint; replaying the whole log");
         return LastCheckpoint::default();
     }
     match shard.restore(checkpoint) {
@@ -115,7 +113,7 @@ pub(super) fn restore(shard: &mut impl Machine, reader: &Arc<LogReader>, now: No
             LastCheckpoint::default()
         }
         Err(error) => {
-            tracing::warn!(target: LOG_TARGET, path = %path.display(), %error, "the coordinator checkpoint is corrupt; replaying the whole log");
+            tracing::warn!(path = %path.display(), %error, "the coordinator checkpoint is corrupt; replaying the whole log");
             LastCheckpoint::default()
         }
     }
@@ -168,7 +166,7 @@ impl<M: Machine> Coordinator<M> {
             // The replica has just been closed, for example by a reassignment.
             Err(_) if files.hold().is_none() => {}
             Err(error) => {
-                tracing::warn!(target: LOG_TARGET, path = %path.display(), %error, "cannot write the coordinator checkpoint; the next start will replay more of the log");
+                tracing::warn!(path = %path.display(), %error, "cannot write the coordinator checkpoint; the next start will replay more of the log");
             }
         }
     }

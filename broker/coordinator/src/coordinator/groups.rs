@@ -65,13 +65,13 @@ impl Coordinator {
     /// Evaluates a regex lookup outside the lock and passes the result to the shard. May be slow: do not call on an I/O
     /// thread.
     pub fn look_up(&self, lookup: Lookup) {
-        self.look_up_among(lookup, |_| true);
+        self.look_up_visible(lookup, |_| true);
     }
 
     /// Like [`Coordinator::look_up`], but only topics that pass `is_visible` can match.
-    pub fn look_up_among(&self, lookup: Lookup, is_visible: impl Fn(&str) -> bool) {
-        let result = lookup.run_among(is_visible);
-        self.update_shard(|shard, now| shard.looked_up(result, now));
+    pub fn look_up_visible(&self, lookup: Lookup, is_visible: impl Fn(&str) -> bool) {
+        let result = lookup.run_on_visible(is_visible);
+        self.update_shard(|shard, now| shard.apply_lookup(result, now));
     }
 }
 
@@ -89,7 +89,7 @@ impl Coordinators {
     pub(super) fn purge_deleted_topics(&self) {
         let Some(node) = self.node.upgrade() else { return };
         let has_deletions = self.has_new_deletions.swap(false, Ordering::AcqRel);
-        let may_lag = node.metadata_partition().has_company();
+        let may_lag = node.metadata_partition().may_be_replicated();
         let purge = |shard: &mut Shard, now: Now| {
             let image = node.image();
             let is_obsolete = |name: &str, id: Uuid| {

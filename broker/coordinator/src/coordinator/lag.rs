@@ -88,7 +88,7 @@ impl LagSample {
         for Position { id, .. } in sample.consumers.listed.iter().chain(&sample.shares.listed) {
             let local = node.topics().partition_by_id(id.topic_id, id.partition);
             let end = local.map(|it| End {
-                is_current: !it.has_company() || it.established_epoch().is_some(),
+                is_current: !it.may_be_replicated() || it.established_epoch().is_some(),
                 offset: Some(it.reader().high_watermark().offset),
             });
             sample.ends.insert(*id, end.unwrap_or_default());

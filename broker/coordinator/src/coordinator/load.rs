@@ -13,8 +13,6 @@ use storage::record_batch::{BatchError, BatchHeader, Marker, Records, verify_crc
 use super::checkpoint::{self, LastCheckpoint};
 use crate::machine::{Machine, Now};
 
-const LOG_TARGET: &str = "broker::coordinator::load";
-
 /// Bytes of the log read at once (Kafka: `offsets.load.buffer.size` of 5 MiB).
 const READ_BYTES: u64 = 4 << 20;
 /// Maximum decompressed size of a batch. The coordinator itself never writes compressed batches.
@@ -53,7 +51,7 @@ impl LoadError {
     /// Whether a retry may succeed, because the error does not indicate corruption.
     pub(super) fn is_transient(&self) -> bool {
         match self {
-            LoadError::Log(error) => error.says_nothing() || matches!(error, LogError::Io { .. }),
+            LoadError::Log(error) => error.may_be_transient() || matches!(error, LogError::Io { .. }),
             LoadError::Read { .. } => true,
             LoadError::Batch { .. } | LoadError::UnexpectedOffset { .. } => false,
         }
@@ -155,7 +153,7 @@ impl<M: Machine> ShardLoader<M> {
     fn skip_undecodable_record(&mut self, offset: i64, what: &str, error: &dyn std::fmt::Display) {
         self.skipped += 1;
         if self.skipped <= MAX_LOGGED_SKIPS {
-            tracing::error!(target: LOG_TARGET, offset, %error, "skipped {what} in {} that cannot be decoded", M::TOPIC);
+            tracing::error!(offset, %error, "skipped {what} in {} that cannot be decoded", M::TOPIC);
         }
     }
 }

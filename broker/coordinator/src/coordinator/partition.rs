@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
-use consensus::{BatchEnd, Fate};
+use consensus::{BatchEnd, CommitStatus};
 use kafka_protocol::ResponseError;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
@@ -17,8 +17,6 @@ use super::shards::ShardContext;
 use crate::group;
 use crate::machine::{AppendId, Effect, Machine, Now, Token};
 use node::{Node, Partition};
-
-const LOG_TARGET: &str = "broker::coordinator::partition";
 
 /// Receives a request's response. Closes without one if the coordinator stops serving.
 pub type Answer<R = group::Response> = oneshot::Receiver<R>;
@@ -89,7 +87,7 @@ pub struct Orderer<M: Machine> {
 
 impl<M: Machine> Orderer<M> {
     /// Reports the order's result to the shard, unless the shard was unloaded.
-    pub fn tell(&self, update: impl FnOnce(&mut M, Now)) {
+    pub fn complete(&self, update: impl FnOnce(&mut M, Now)) {
         let Some(coordinator) = self.coordinator.upgrade() else {
             return;
         };
@@ -112,7 +110,7 @@ struct UncommittedAppend {
 impl<M: Machine> Coordinator<M> {
     /// A coordinator that has not loaded anything yet.
     pub(super) fn new(node: &Arc<Node>, partition: Arc<Partition>, context: Arc<ShardContext<M>>) -> Arc<Self> {
-        let phase = match partition.has_company() {
+        let phase = match partition.may_be_replicated() {
             true => Phase::NotLeader,
             false => Phase::Loading(Some(Box::new(ShardLoader::new((context.new_shard)())))),
         };
@@ -148,9 +146,9 @@ impl<M: Machine> Coordinator<M> {
         self.just_loaded.swap(false, Ordering::AcqRel)
     }
 
-    /// See [`Node::may_say`].
+    /// See [`Node::allow_log`].
     fn rate_limit_log(&self, what: &str, error: &dyn std::fmt::Display) -> Option<Option<u64>> {
-        self.node.upgrade()?.may_say(what, error)
+        self.node.upgrade()?.allow_log(what, error)
     }
 
     /// Loads the committed records. If the log has an uncommitted tail, serving starts only after that is committed and
@@ -162,7 +160,7 @@ impl<M: Machine> Coordinator<M> {
         };
         let Some(mut loading) = loading else { return };
         if let Some(reason) = self.partition.out_of_service() {
-            tracing::error!(target: LOG_TARGET, partition = %self.partition, reason, "the partition is offline, so its {} are unavailable", M::KEEPS);
+            tracing::error!(partition = %self.partition, reason, "the partition is offline, so its {} are unavailable", M::KEEPS);
             return self.close(&reason);
         }
         loop {
@@ -171,7 +169,7 @@ impl<M: Machine> Coordinator<M> {
                 Ok(()) => {}
                 Err(error) if error.is_transient() => {
                     if let Some(repeated) = self.rate_limit_log("loading a coordinator", &error) {
-                        tracing::warn!(target: LOG_TARGET, partition = %self.partition, %error, repeated, "cannot load the {} of this partition; will retry", M::KEEPS);
+                        tracing::warn!(partition = %self.partition, %error, repeated, "cannot load the {} of this partition; will retry", M::KEEPS);
                     }
                     if let Phase::Loading(waiting) = &mut self.state.lock().phase {
                         *waiting = Some(loading);
@@ -179,17 +177,17 @@ impl<M: Machine> Coordinator<M> {
                     return;
                 }
                 Err(error) => {
-                    tracing::error!(target: LOG_TARGET, partition = %self.partition, %error, "cannot load the {} of this partition", M::KEEPS);
-                    if self.partition.has_company() {
+                    tracing::error!(partition = %self.partition, %error, "cannot load the {} of this partition", M::KEEPS);
+                    if self.partition.may_be_replicated() {
                         // If the log is corrupt, another replica should become leader.
-                        self.partition.reader().doubt(loading.next, &error.to_string());
+                        self.partition.reader().report_suspect(loading.next, &error.to_string());
                     }
                     return self.close(&format!("its {} cannot be loaded: {error}", M::KEEPS));
                 }
             }
             let skipped = std::mem::take(&mut loading.skipped);
             if skipped > 0 {
-                tracing::error!(target: LOG_TARGET, partition = %self.partition, records = skipped, "skipped records of {} that cannot be decoded", M::KEEPS);
+                tracing::error!(partition = %self.partition, records = skipped, "skipped records of {} that cannot be decoded", M::KEEPS);
                 self.context.skipped_records.fetch_add(skipped, Ordering::Relaxed);
             }
             // Lock order: `last_checkpoint` before `state`, as when writing a checkpoint.
@@ -326,7 +324,7 @@ impl<M: Machine> Coordinator<M> {
 
     pub(super) fn on_partition_failed(&self) {
         // Another node takes over as leader, or the replica was moved or is being reopened.
-        if self.partition.has_company() {
+        if self.partition.may_be_replicated() {
             return self.unload(&mut self.state.lock(), Phase::NotLeader);
         }
         let reason = self.partition.out_of_service();
@@ -369,7 +367,7 @@ impl<M: Machine> Coordinator<M> {
     /// Tracks the leadership of a replicated partition, where only the leader serves. Each new leader epoch discards
     /// the in-memory state, reloads the log and restarts all member sessions.
     fn sync_leadership(&self) {
-        if !self.partition.has_company() {
+        if !self.partition.may_be_replicated() {
             return;
         }
         let epoch = self.partition.established_epoch();
@@ -482,10 +480,10 @@ impl<M: Machine> Coordinator<M> {
         let State { phase, uncommitted, .. } = state;
         let Phase::Serving(shard) = phase else { return };
         while let Some(append) = uncommitted.front() {
-            let result = match self.partition.fate(append.end) {
-                Fate::Open => break,
-                Fate::Committed => Ok(append.base_offset),
-                Fate::Overruled => Err(ResponseError::NotLeaderOrFollower),
+            let result = match self.partition.commit_status(append.end) {
+                CommitStatus::Open => break,
+                CommitStatus::Committed => Ok(append.base_offset),
+                CommitStatus::Overwritten => Err(ResponseError::NotLeaderOrFollower),
             };
             shard.appended(append.id, result, self.context.shared.now());
             uncommitted.pop_front();

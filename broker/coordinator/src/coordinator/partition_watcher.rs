@@ -5,10 +5,10 @@ use std::sync::{Arc, Weak};
 
 use super::Coordinator;
 use crate::machine::Machine;
-use node::{Errand, Follower, Node};
+use node::{BackgroundTask, Follower, Node};
 
 pub(super) struct PartitionWatcher {
-    task: Arc<Errand>,
+    task: Arc<BackgroundTask>,
     has_failed: Arc<AtomicBool>,
 }
 
@@ -22,7 +22,7 @@ impl PartitionWatcher {
             None => {}
         };
         PartitionWatcher {
-            task: node.errands().errand(notify),
+            task: node.task_pool().background_task(notify),
             has_failed,
         }
     }
@@ -30,16 +30,16 @@ impl PartitionWatcher {
 
 impl Follower for PartitionWatcher {
     fn committed(&self, _: i64) {
-        self.task.ask();
+        self.task.schedule();
     }
 
     /// An unreplicated partition starts loading when it is opened, and finishes after its whole log is committed.
     fn leads(&self, _: Option<i32>) {
-        self.task.ask();
+        self.task.schedule();
     }
 
     fn failed(&self) {
         self.has_failed.store(true, Ordering::Release);
-        self.task.ask();
+        self.task.schedule();
     }
 }

@@ -15,7 +15,7 @@ impl Coordinator<Shard> {
     /// # Errors
     /// COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDINATOR. POLICY_VIOLATION for a new key at `weir.max.share.state.bytes`,
     /// and at twice that limit for a write with more spans than are stored.
-    pub fn ask_about(&self, key: &Key, request: StateRequest) -> Result<Answer<Reply>, ResponseError> {
+    pub fn submit_share_request(&self, key: &Key, request: StateRequest) -> Result<Answer<Reply>, ResponseError> {
         let (used, limit) = (self.context.weight.load(Ordering::Relaxed), self.context.max_weight);
         let creates_key = matches!(request.plain(), StateRequest::Initialize { .. });
         let grows = match request.plain() {
@@ -27,7 +27,7 @@ impl Coordinator<Shard> {
                 None => !creates_key || used < limit,
                 Some(stored) => grows.is_none_or(|spans| spans <= stored.spans.len()),
             },
-            |shard, token, now| shard.ask(token, key, request, now),
+            |shard, token, now| shard.submit(token, key, request, now),
         )
     }
 }

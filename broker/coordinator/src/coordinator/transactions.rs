@@ -15,7 +15,7 @@ impl Coordinator<Shard> {
     /// COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDINATOR. POLICY_VIOLATION for a new id at
     /// `weir.max.transaction.memory.bytes`, and for added partitions only at 125% of that, so that existing producers
     /// can continue.
-    pub fn ask(&self, id: &str, request: TransactionRequest) -> Result<Answer<Reply>, ResponseError> {
+    pub fn submit(&self, id: &str, request: TransactionRequest) -> Result<Answer<Reply>, ResponseError> {
         let (used, limit) = (self.context.weight.load(Ordering::Relaxed), self.context.max_weight);
         let creates_id = matches!(request, TransactionRequest::Init { .. });
         let fits = match request {
@@ -25,7 +25,7 @@ impl Coordinator<Shard> {
         };
         self.call_with_limit(
             |shard| fits || (creates_id && shard.get(id).is_some()),
-            |shard, token, now| shard.ask(token, id, request, now),
+            |shard, token, now| shard.submit(token, id, request, now),
         )
     }
 }

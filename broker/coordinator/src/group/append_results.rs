@@ -16,8 +16,6 @@ use super::runtime::Response;
 use super::shard::Shard;
 use super::{deletion, offset_fetch, persistence};
 
-const LOG_TARGET: &str = "broker::group::resolve";
-
 impl Shard {
     /// Applies the available append results, in append order.
     pub(super) fn resolve_appends(&mut self) {
@@ -44,7 +42,7 @@ impl Shard {
                 Err(error) => {
                     self.runtime.counters.events.failed_appends.add(1);
                     // The appender has already logged a warning.
-                    tracing::debug!(target: LOG_TARGET, %error, "cannot append to the group's log");
+                    tracing::debug!(%error, "cannot append to the group's log");
                 }
             }
             let result = result.map(|_| ());

@@ -69,6 +69,3 @@ pub use streams::CheckedStreamsHeartbeat;
 pub use weir_settings::coordinators::{
     Assignor, Bounded, ConsumerConfig, Family, ShareGroupConfig, StreamsConfig, Timing,
 };
-
-// Aliases kept for API compatibility.
-pub use GroupError as Refusal;

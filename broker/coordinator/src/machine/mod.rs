@@ -153,7 +153,6 @@ pub trait Machine: Send + 'static {
 
     /// Reports whether the cluster agrees on the wall clock; if not, nothing may expire by it. Called before each tick
     /// and before a load finishes.
-    #[doc(hidden)]
     fn set_time_agreed(&mut self, _is_agreed: bool) {}
 
     /// Returns whether a wall-clock jump has shifted timestamps since the last call, which only a new checkpoint
@@ -175,6 +174,3 @@ pub(crate) fn replay_unless_applied(
     replay()?;
     Ok(offset.saturating_add(1))
 }
-
-// Aliases kept for API compatibility.
-pub use VerifiedProducer as Enlisted;

@@ -19,7 +19,6 @@ const LATEST_TIMESTAMP: i64 = -1;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Completes each lag sample with the high watermarks of partitions that other nodes lead, for as long as it is polled.
-#[doc(hidden)]
 pub async fn measure_lag(broker: Arc<impl Broker>) {
     let coordinators = broker.coordinators();
     let mut samples = coordinators.incomplete_lag.subscribe();

@@ -18,7 +18,6 @@ use consensus::AppendError;
 use kafka_protocol::ResponseError;
 use node::{Node, Partition};
 
-#[doc(hidden)]
 pub use end_offsets::measure_lag;
 pub use peer_request::PeerRequest;
 

@@ -9,15 +9,6 @@ pub enum ServiceBug {
     RemoteMarkerErrorIgnored,
     /// A partition counts as verified although a coordinator on another node returned an error.
     RemoteVerificationErrorIgnored,
-    /// A new leader truncates the share state to the start of the previous leader's epoch instead of its end.
-    /// Has no hook; kept for API compatibility.
-    ShareStateTruncatedOnLoad,
-    /// A failed write of the share state counts as saved.
-    /// Has no hook; kept for API compatibility.
-    FailedShareSaveIgnored,
-    /// Records are archived although their dead letters were not written.
-    /// Has no hook; kept for API compatibility.
-    FailedDeadLetterIgnored,
 }
 
 #[cfg(feature = "test-support")]

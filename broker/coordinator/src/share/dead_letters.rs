@@ -140,6 +140,3 @@ fn push_dead_letter(
     let all: Vec<_> = copied.chain(own).collect();
     batch.push_raw(options.now_ms, key.as_deref(), value.as_deref(), all.into_iter());
 }
-
-// Aliases kept for API compatibility.
-pub use {DeadLetterBatch as Letters, DeadLetterOptions as Form};

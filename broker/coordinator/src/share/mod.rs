@@ -81,6 +81,3 @@ impl From<ResponseError> for Refused {
         Refused::new(error, message)
     }
 }
-
-// Aliases kept for API compatibility.
-pub use dead_letters as letters;

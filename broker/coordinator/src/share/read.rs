@@ -183,7 +183,9 @@ impl BatchCollector {
             let Some(header) =
                 header.filter(|it| self.is_valid_next_batch(partition, it) && position + it.size() as u64 <= end)
             else {
-                partition.reader().doubt(self.wanted.start, "invalid batch header");
+                partition
+                    .reader()
+                    .report_suspect(self.wanted.start, "invalid batch header");
                 return Err(ReadError::Damaged(self.wanted.start));
             };
             last_size = header.size();

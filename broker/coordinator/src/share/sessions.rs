@@ -102,7 +102,7 @@ impl<C> Sessions<C> {
     ///
     /// # Errors
     /// SHARE_SESSION_NOT_FOUND, INVALID_SHARE_SESSION_EPOCH.
-    pub fn go_on(&mut self, member: &Member, epoch: i32) -> Result<(), ResponseError> {
+    pub fn advance(&mut self, member: &Member, epoch: i32) -> Result<(), ResponseError> {
         match self.by_member.get_mut(member) {
             _ if epoch == OPEN => return Err(ResponseError::InvalidShareSessionEpoch),
             None => return Err(ResponseError::ShareSessionNotFound),
@@ -159,7 +159,7 @@ impl<C> Sessions<C> {
 
     /// Returns whether the response must include a partition without records: it is new in the session, or this or the
     /// previous fetch failed.
-    pub fn tells(&mut self, member: &Member, key: Place, has_failed: bool) -> bool {
+    pub fn must_report(&mut self, member: &Member, key: Place, has_failed: bool) -> bool {
         let is_due = self
             .by_member
             .get_mut(member)

@@ -106,7 +106,7 @@ pub(super) fn decide(known: Option<&Transaction>, request: &TransactionRequest, 
             .map_or_else(reject, |()| add_partitions(stored, partitions, *bumps_epoch, input)),
         (Some(stored), TransactionRequest::Verify { producer, partitions }) => {
             let mut unlisted = partitions - &stored.partitions;
-            if Bug::UnlistedVouchedFor.is_planted() {
+            if Bug::UnlistedPartitionVerified.is_planted() {
                 unlisted.clear();
             }
             let producer = *producer;

@@ -34,6 +34,3 @@ pub use decide::{TransactionRequest, TransactionResponse};
 pub use shard::{Order, Reply, Shard, check_request};
 pub use state::{Partitions, Producer, Status, Transaction, by_topic};
 pub use weir_settings::coordinators::TransactionConfig;
-
-// Aliases kept for API compatibility.
-pub use {TransactionRequest as Ask, TransactionResponse as Granted};

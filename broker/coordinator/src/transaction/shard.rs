@@ -13,8 +13,6 @@ use super::{TransactionConfig, record};
 use crate::group::append_error;
 use crate::machine::{AppendId, Effect, Now, Token};
 
-const LOG_TARGET: &str = "broker::transaction::shard";
-
 /// How long a request waits for the id's operation in flight before it gets CONCURRENT_TRANSACTIONS.
 const QUEUE_TIMEOUT_MS: u64 = 1_000;
 /// Maximum number of queued requests per id. A producer can cause one from each broker.
@@ -50,7 +48,7 @@ pub enum Order {
         decided_ms: i64,
         partitions: Partitions,
     },
-    /// Allocate an unused producer id, and report to [`Shard::producer_id_came`].
+    /// Allocate an unused producer id, and report to [`Shard::on_producer_id`].
     ProducerId {
         /// The transactional id.
         id: Arc<str>,
@@ -98,7 +96,7 @@ impl Shard {
     }
 
     /// Handles a request about a transactional id.
-    pub fn ask(&mut self, token: Token, id: &str, request: TransactionRequest, now: Now) {
+    pub fn submit(&mut self, token: Token, id: &str, request: TransactionRequest, now: Now) {
         if let Err(error) = check_request(&self.runtime.config, id, &request) {
             return self.runtime.reject(token, error);
         }
@@ -138,7 +136,7 @@ impl Shard {
     }
 
     /// Reports the result of [`Order::ProducerId`].
-    pub fn producer_id_came(&mut self, id: &str, new_id: Result<i64, ResponseError>, now: Now) {
+    pub fn on_producer_id(&mut self, id: &str, new_id: Result<i64, ResponseError>, now: Now) {
         self.update_entry(id, now, |entry, runtime| {
             assert!(
                 matches!(entry.in_flight, Some(InFlight::AllocatingProducerId)),
@@ -236,7 +234,7 @@ impl Runtime {
             }
             (Some(stored), _) if stored.status == Status::Ongoing && is_due => {
                 if std::mem::replace(&mut entry.tries, 1) == 0 {
-                    tracing::info!(target: LOG_TARGET, transactional_id = &**id, "transaction timed out");
+                    tracing::info!(transactional_id = &**id, "transaction timed out");
                 }
                 let decision = decide::abort(stored, input);
                 self.apply_decision(id, entry, decision);

@@ -21,7 +21,7 @@ fn with_open_transaction(bumps_epoch: bool) -> (Rig, Producer) {
 #[test]
 fn markers_and_response_wait_for_prepare_record_commit() {
     let (mut rig, producer) = with_open_transaction(true);
-    let token = rig.ask(end(producer, true, true));
+    let token = rig.submit(end(producer, true, true));
     assert!(rig.orders.is_empty() && rig.reply(token).is_none());
     rig.commit();
     assert_eq!(rig.reply(token), Some(Ok(producer.with_next_epoch())));
@@ -40,9 +40,9 @@ fn markers_and_response_wait_for_prepare_record_commit() {
 #[test]
 fn next_transaction_waits_for_markers_but_not_complete_record() {
     let (mut rig, producer) = with_open_transaction(true);
-    rig.ask(end(producer, true, true));
+    rig.submit(end(producer, true, true));
     rig.commit();
-    let next = rig.ask(add(producer.with_next_epoch(), &[2], true));
+    let next = rig.submit(add(producer.with_next_epoch(), &[2], true));
     assert!(rig.appends.is_empty());
     rig.execute_order(|_| true);
     assert_eq!(rig.appends.len(), 2, "both records share a flush");
@@ -53,15 +53,15 @@ fn next_transaction_waits_for_markers_but_not_complete_record() {
 #[test]
 fn markers_are_retried_while_requests_get_concurrent_transactions() {
     let (mut rig, producer) = with_open_transaction(false);
-    rig.ask(end(producer, false, false));
+    rig.submit(end(producer, false, false));
     rig.commit();
-    let next = rig.ask(add(producer, &[2], false));
+    let next = rig.submit(add(producer, &[2], false));
     for _ in 0..10 {
         rig.execute_order(|index| index == 0);
         rig.advance(320);
     }
     assert_eq!(rig.markers, [(producer, false, 0)]);
-    let later = rig.ask(add(producer, &[2], false));
+    let later = rig.submit(add(producer, &[2], false));
     assert_eq!(rig.reply(later), Some(Err(ConcurrentTransactions)));
     assert_eq!(
         (rig.status(), rig.reply(next)),
@@ -163,7 +163,7 @@ fn epoch_exhaustion_allocates_new_producer_id() {
     let at_last_epoch = || Rig::with(&Transaction::empty(last, None, TIMEOUT_MS as i32, rig::BEGIN_MS));
     let mut rig = at_last_epoch();
     rig.call(add(last, &[0], true)).unwrap();
-    let ended = rig.ask(end(last, true, true));
+    let ended = rig.submit(end(last, true, true));
     rig.execute_order(|_| true);
     rig.commit();
     let next = rig.reply(ended).unwrap().unwrap();
@@ -200,12 +200,12 @@ fn idle_transactional_id_expires_and_frees_memory() {
 #[test]
 fn failed_append_leaves_state_unchanged() {
     let (mut rig, producer) = with_open_transaction(true);
-    let (ended, queued) = (rig.ask(end(producer, true, true)), rig.ask(init(None)));
+    let (ended, queued) = (rig.submit(end(producer, true, true)), rig.submit(init(None)));
     rig.fail(NotEnoughReplicas);
     let refused = Some(Err(CoordinatorNotAvailable));
     assert_eq!((rig.reply(ended), rig.reply(queued)), (refused, refused));
     assert_eq!(rig.status(), Status::Ongoing);
-    let lost = rig.ask(end(producer, true, true));
+    let lost = rig.submit(end(producer, true, true));
     rig.reload(false);
     assert_eq!(
         (rig.reply(lost), rig.status()),
@@ -218,7 +218,7 @@ fn verifies_only_partitions_added_to_open_transaction() {
     let (mut rig, producer) = with_open_transaction(false);
     let unlisted = |rig: &mut Rig| {
         let partitions = partitions(&[1, 2]);
-        let token = rig.ask(TransactionRequest::Verify { producer, partitions });
+        let token = rig.submit(TransactionRequest::Verify { producer, partitions });
         let reply = rig.replies.remove(&token).unwrap();
         assert!(!reply.is_written);
         reply.result.unwrap().unlisted

@@ -37,12 +37,12 @@ pub trait Readiness: Send + Sync + 'static {
 pub struct ReadinessReport {
     /// The reason why the node is not ready, or `None` if it is ready.
     pub waiting_for: Option<String>,
-    pub troubled: Vec<TroubledPartition>,
+    pub troubled: Vec<FaultyPartition>,
 }
 
 /// A partition that rejects some or all requests because of a fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TroubledPartition {
+pub struct FaultyPartition {
     /// The fault in one word, such as `quarantined` for a corrupt partition.
     pub word: &'static str,
     pub topic: String,

@@ -65,9 +65,12 @@ async fn serve_connection(
     router: Router,
     authorizer: &TableAuthorizer,
 ) -> Result<(), ConnectionRejected> {
-    let (stream, login) = match connection.comes_unencrypted(&socket).await {
+    let (stream, login) = match connection.sends_plaintext(&socket).await {
         true => (Stream::Plain(socket), None),
-        false => (connection.greet(socket).await?, Some(Login::new(connection.clone()))),
+        false => (
+            connection.open_stream(socket).await?,
+            Some(Login::new(connection.clone())),
+        ),
     };
     let router = TowerToHyperService::new(router);
     let (router, login) = (&router, login.as_ref());

@@ -14,8 +14,6 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use weir_network::connection::foreign::Foreign;
 
-const LOG_TARGET: &str = "broker::admin_http::first_bytes";
-
 /// Delay before retrying a failed `accept`.
 pub(super) const ACCEPT_BACK_OFF: Duration = Duration::from_millis(100);
 
@@ -43,9 +41,9 @@ impl axum::serve::Listener for SniffingListener {
             match self.listener.accept().await {
                 Ok(accepted) => break accepted,
                 Err(error) => {
-                    let should_log = self.log_limiter.lock().say(None, &error.to_string(), Instant::now());
+                    let should_log = self.log_limiter.lock().allow(None, &error.to_string(), Instant::now());
                     if let Some(repeated) = should_log {
-                        tracing::warn!(target: LOG_TARGET, %error, repeated, "cannot accept admin connections; retrying");
+                        tracing::warn!(%error, repeated, "cannot accept admin connections; retrying");
                     }
                     tokio::time::sleep(ACCEPT_BACK_OFF).await;
                 }
@@ -76,9 +74,9 @@ pub(super) struct SniffedStream {
 impl SniffedStream {
     fn log_wrong_protocol(&self, foreign: Foreign) {
         let (peer, reason) = (self.peer, foreign.at_http_port());
-        let should_log = (self.log_limiter.lock()).say(peer.ip().to_canonical(), &reason, Instant::now());
+        let should_log = (self.log_limiter.lock()).allow(peer.ip().to_canonical(), &reason, Instant::now());
         if let Some(repeated) = should_log {
-            tracing::warn!(target: LOG_TARGET, %peer, reason, repeated, "admin connection closed");
+            tracing::warn!(%peer, reason, repeated, "admin connection closed");
         }
     }
 }

@@ -6,7 +6,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use weir_metrics::Metrics;
 
-use super::{Guard, Readiness, ReadinessReport, TroubledPartition, serve};
+use super::{FaultyPartition, Guard, Readiness, ReadinessReport, serve};
 
 #[derive(Default)]
 struct FakeReadiness(Mutex<ReadinessReport>);
@@ -48,7 +48,7 @@ async fn serves_probes_and_metrics() {
         "{ready}"
     );
 
-    let partition = TroubledPartition {
+    let partition = FaultyPartition {
         word: "quarantined",
         topic: "t".into(),
         partition: 3,

@@ -8,8 +8,6 @@ use client::{ClientError, ErrorCode};
 use serde_json::json;
 use table_api::ApiError;
 
-const LOG_TARGET: &str = "broker::console::refusal";
-
 #[derive(Debug, Clone)]
 pub(super) struct ConsoleError {
     pub(super) status: StatusCode,
@@ -68,7 +66,7 @@ impl From<ApiError> for ConsoleError {
 /// Omits resource names: a request made for all callers can fail on a topic or group that this caller may not see.
 impl From<ClientError> for ConsoleError {
     fn from(problem: ClientError) -> Self {
-        tracing::debug!(target: LOG_TARGET, %problem, "console request failed");
+        tracing::debug!(%problem, "console request failed");
         let reason = match &problem {
             ClientError::Connect { .. }
             | ClientError::NoBroker { .. }

@@ -69,7 +69,7 @@ pub(super) async fn get(request: &ConsoleRequest, params: &Params) -> Result<Val
     let mut group = client.group(name).await?;
     let is_visible = |it: &GroupMember| it.partitions.iter().all(|(topic, _)| request.can_see_topic(topic));
     group.members.retain(is_visible);
-    let progress = GroupProgress::ask(client, name, group.kind).await?;
+    let progress = GroupProgress::fetch(client, name, group.kind).await?;
     let assigned = group.members.iter().flat_map(|it| &it.partitions);
     let existing = lag::existing_partitions(console, progress.partitions().chain(assigned));
     let ends = offsets(client, existing.iter().cloned(), OffsetSpec::Latest).await?;

@@ -55,7 +55,7 @@ async fn fetch_lags(console: &Console, client: &Cluster, previous: Option<&Lags>
     let groups = client.groups().await?;
     let fetches = groups.iter().take(MAX_GROUPS).map(|group| {
         let kind = group.kind.as_deref().unwrap_or_default().to_lowercase();
-        async move { GroupProgress::ask(client, &group.name, &kind).await.ok() }
+        async move { GroupProgress::fetch(client, &group.name, &kind).await.ok() }
     });
     let progress: Vec<_> = futures_util::stream::iter(fetches)
         .buffered(CONCURRENT_FETCHES)

@@ -57,8 +57,6 @@ use params::Params;
 use request::ConsoleRequest;
 use worker_pool::WorkerPool;
 
-const LOG_TARGET: &str = "broker::console";
-
 const PAGES_PREFIX: &str = "/console/";
 const API_PREFIX: &str = "/console/api/";
 /// The listener name in the audit log if the admin listener has no authentication.
@@ -110,7 +108,7 @@ impl Console {
             allow_if_no_acl: policy.is_some_and(|it| it.is_open_without_rules),
         };
         if exposure.mode == Mode::On && !exposure.is_admin_local && config.admin_security.is_none() {
-            tracing::warn!(target: LOG_TARGET, "weir.console=on: anyone who can reach {admin} can read records as User:ANONYMOUS");
+            tracing::warn!("weir.console=on: anyone who can reach {admin} can read records as User:ANONYMOUS");
         }
         let service = |tables| {
             TableService::new(
@@ -137,7 +135,6 @@ impl Console {
     }
 
     /// Enables the SQL page.
-    #[doc(hidden)]
     pub fn enable_sql(&self, sql: Arc<Sql>) {
         let _ = self.sql.set(sql);
     }
@@ -208,7 +205,7 @@ impl Console {
         let ConnectInfo(peer) = request.extensions.get::<ConnectInfo<SocketAddr>>()?;
         let info = ConnectionInfo::new(0, *peer, self.admin, UNAUTHENTICATED_LISTENER_NAME.into());
         let connection = IncomingConnection::new(Authenticator::open(UNAUTHENTICATED_LISTENER_NAME), Port::Admin, info);
-        connection.ok()?.as_it_comes()
+        connection.ok()?.implicit_caller()
     }
 }
 

@@ -94,7 +94,7 @@ impl ConsoleRequest {
             && let Some(tables) = context.tables()
         {
             // It may have been created through another node.
-            let confirmed = tables.know_newest().await;
+            let confirmed = tables.await_latest_metadata().await;
             confirmed.map_err(|error| ConsoleError::unavailable(error.to_string()))?;
         }
         let topic = context.node().image().topic(name).cloned();
@@ -107,7 +107,7 @@ impl ConsoleRequest {
             return Ok(usize::MAX);
         };
         match quota.charge(Kind::Consume, 0.0) {
-            0 => Ok(usize::try_from(quota.most_read()).unwrap_or(usize::MAX)),
+            0 => Ok(usize::try_from(quota.max_fetch_bytes()).unwrap_or(usize::MAX)),
             pause_ms => Err(ConsoleError::over_quota(Duration::from_millis(pause_ms))),
         }
     }

@@ -52,7 +52,10 @@ pub(super) async fn offsets(
     spec: OffsetSpec,
 ) -> Result<Offsets, ClientError> {
     let params: Vec<_> = partitions.into_iter().map(|it| (it, spec)).collect();
-    let found = client.offsets_at_hand_with(&params, IfDeleted::Skip).await?.into_iter();
+    let found = client
+        .offsets_by_partition_with(&params, IfDeleted::Skip)
+        .await?
+        .into_iter();
     Ok(found.filter_map(|(it, offset)| Some((it, offset.ok()??))).collect())
 }
 

@@ -26,8 +26,6 @@ use crate::http::{ClientConnection, Login};
 use crate::service::TableService;
 use pre_auth::{LoginState, PreAuthStream};
 
-const LOG_TARGET: &str = "broker::doors::http::grpc";
-
 /// Maximum concurrent calls per connection. Clients queue further calls.
 const MAX_CALLS: u32 = 128;
 /// The flow-control window per call. The connection window exceeds the sum of these windows, so that calls waiting for
@@ -70,7 +68,7 @@ async fn serve(service: Arc<TableService>, stream: HandedOver, control: Arc<Cont
         service,
         client: ClientConnection::new(&stream),
         login: Login::new(stream.guest.clone()).into(),
-        login_state: LoginState::new(!stream.guest.asks_for_login()),
+        login_state: LoginState::new(!stream.guest.requires_login()),
         calls: watch::Sender::new(0),
         resets: Mutex::new((0, Instant::now())),
         reset_limit_exceeded: Notify::new(),
@@ -96,11 +94,11 @@ async fn serve(service: Arc<TableService>, stream: HandedOver, control: Arc<Cont
     tokio::select! {
         ended = connection.as_mut() => {
             if let Err(error) = ended {
-                tracing::debug!(target: LOG_TARGET, %error, "gRPC connection ended");
+                tracing::debug!(%error, "gRPC connection ended");
             }
             return;
         }
-        () = channel.reset_limit_exceeded.notified() => return tracing::debug!(target: LOG_TARGET, "gRPC connection closed: the client cancels too many calls"),
+        () = channel.reset_limit_exceeded.notified() => return tracing::debug!("gRPC connection closed: the client cancels too many calls"),
         () = wait_for_control(&control, |order| !matches!(order, Order::GoOn)) => {}
         () = channel.wait_until_idle(idle) => {}
     }

@@ -32,7 +32,7 @@ impl Login {
 
     /// Authenticates a request. Returns `None` if credentials are required and are missing or invalid.
     pub async fn visitor(&self, headers: &HeaderMap) -> Option<Caller> {
-        if let Some(caller) = self.connection.as_it_comes() {
+        if let Some(caller) = self.connection.implicit_caller() {
             return caller.holds().then_some(caller);
         }
         let presented = headers.get(header::AUTHORIZATION)?.as_bytes();

@@ -48,8 +48,6 @@ pub use login::Login;
 pub(crate) use response::error_response;
 pub use weir_network::host_check::Guard;
 
-const LOG_TARGET: &str = "broker::doors::http";
-
 /// The maximum size of a request's head.
 const MAX_HEAD_BYTES: usize = 128 << 10;
 /// More than the SQL engine accepts, so that its own error is reported.
@@ -144,7 +142,7 @@ impl ProtocolHandler for Http {
                 connection.as_mut().poll(cx)
             });
             if let Err(error) = ended.await {
-                tracing::debug!(target: LOG_TARGET, %error, "HTTP connection ended");
+                tracing::debug!(%error, "HTTP connection ended");
             }
         })
     }

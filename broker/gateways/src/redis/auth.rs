@@ -34,7 +34,7 @@ pub(super) struct AccessControl {
 impl AccessControl {
     /// Returns `None` if the connection needs neither authentication nor ACL checks.
     pub(super) fn new(connection: &IncomingConnection, authorizer: &Arc<TableAuthorizer>) -> Option<Self> {
-        let caller = connection.as_it_comes();
+        let caller = connection.implicit_caller();
         caller
             .as_ref()
             .is_none_or(|caller| caller.has_logged_in() || authorizer.acls_apply_to(caller))
@@ -98,7 +98,7 @@ impl AccessControl {
 
     /// Handles `AUTH` and `HELLO ... AUTH`. Returns false for any other command.
     async fn log_in(&mut self, runner: &mut Runner, args: &[Bytes], out: &mut Replies) -> Result<bool, Halt> {
-        let Some(Login { credential, hello }) = Login::parse(args).filter(|_| self.connection.asks_for_login()) else {
+        let Some(Login { credential, hello }) = Login::parse(args).filter(|_| self.connection.requires_login()) else {
             return Ok(false);
         };
         if runner.session.queue.is_some() {
@@ -149,7 +149,7 @@ impl AccessControl {
                 return Ok(1);
             }
             Handler::Flow(SessionCommand::Reset) => {
-                self.caller = self.connection.as_it_comes();
+                self.caller = self.connection.implicit_caller();
                 runner.caller.clone_from(&self.caller);
                 return Ok(1);
             }

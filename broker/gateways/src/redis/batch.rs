@@ -19,7 +19,7 @@ use super::failure::unknown_outcome;
 use super::parse::Commands;
 use super::priority::{CONTENDED_SCRIPTS, STARVED_AFTER};
 use super::reply::{MAX_BYTES, Replies};
-use super::rows::{Halt, Rows, told};
+use super::rows::{Halt, Rows, error_message};
 use super::runner::{
     BatchInput, COMMAND_TIMEOUT, MAX_BATCH_BYTES, PendingReplies, Runner, TOO_LARGE, TOO_MANY_CONFLICTS,
     notify_served_waiters, with_timeout,
@@ -101,7 +101,7 @@ impl Runner {
                 Ok(started) => started,
                 Err(Error::Elsewhere(_)) => break (0, None),
                 Err(Error::Timeout) => break (1, Some(LOADING.to_owned())),
-                Err(error) => break (1, Some(told(&error))),
+                Err(error) => break (1, Some(error_message(&error))),
             };
             let serving = waiter.map_or_else(|| Serving::new(&self.inner.waiters), Serving::for_waiter);
             let (mut batch, mut serving, (done, pause, mut effects)) =
@@ -111,7 +111,7 @@ impl Runner {
                 // No reply needs settling, and an idle session must not keep a removed table alive.
                 self.session.topic.discard_dirty_reads();
             }
-            if let Some(led) = led.filter(|_| done > 0 && batch.has_told()) {
+            if let Some(led) = led.filter(|_| done > 0 && batch.has_untracked_reads()) {
                 self.leadership.get_or_insert_default().add(led);
             }
             if done == 0 {
@@ -123,15 +123,15 @@ impl Runner {
                         if let Err(error) = read
                             && may_wait
                         {
-                            break (1, Some(told(&error)));
+                            break (1, Some(error_message(&error)));
                         }
                         in_pool |= has_script;
                         (may_wait, limit) = (true, limit.min(commands));
                         continue;
                     }
-                    Some(BatchPause::Cold) => told(&Error::Timeout),
+                    Some(BatchPause::Cold) => error_message(&Error::Timeout),
                     Some(BatchPause::Refused(Error::Elsewhere(_))) => break (0, None),
-                    Some(BatchPause::Refused(error)) => told(&error),
+                    Some(BatchPause::Refused(error)) => error_message(&error),
                     Some(BatchPause::NoTopic) => match Box::pin(self.create_topic()).await {
                         Ok(()) => continue,
                         Err(failure) => failure,
@@ -207,7 +207,7 @@ impl Runner {
                     break (1, Some(unknown_outcome(error)));
                 }
                 Err(Error::Elsewhere(_)) => break (0, None),
-                Err(error) if done == 1 => break (1, Some(told(&error))),
+                Err(error) if done == 1 => break (1, Some(error_message(&error))),
                 Err(_) => (self.unbatched, limit) = (done, 1),
             }
         };
@@ -320,8 +320,8 @@ impl Runner {
         let (ending, result) = match with_timeout(topic.make()).await {
             // `Elsewhere` means that the topic was created, on other nodes.
             Ok(()) | Err(Error::Elsewhere(_)) => (Ending::Done, Ok(())),
-            Err(error @ (Error::Timeout | Error::Unavailable(_))) => (Ending::Unknown, Err(told(&error))),
-            Err(error) => return Err(told(&error)),
+            Err(error @ (Error::Timeout | Error::Unavailable(_))) => (Ending::Unknown, Err(error_message(&error))),
+            Err(error) => return Err(error_message(&error)),
         };
         if let Some(caller) = creator {
             authorizer.audit_event(caller, CREATE_TABLE, topic.name(), None, ending);

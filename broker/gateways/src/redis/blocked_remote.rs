@@ -103,7 +103,7 @@ impl Runner {
     ) -> bool {
         let forwarder = self.forwarder.as_ref();
         let has_stalled = forwarder.is_some_and(|it| it.has_stalled(remote.node, &remote.connection));
-        if remote.received.is_none() && !has_stalled && self.inner.node.is_known_to_run(remote.node) {
+        if remote.received.is_none() && !has_stalled && self.inner.node.is_known_alive(remote.node) {
             blocked.location = WaitLocation::Remote(remote);
             return false;
         }

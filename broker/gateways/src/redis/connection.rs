@@ -28,8 +28,6 @@ use super::reply::Replies;
 use super::runner::Runner;
 use super::server_commands::Client;
 
-const LOG_TARGET: &str = "broker::doors::redis::serve";
-
 /// Minimum capacity reserved when the read buffer grows.
 const READ_BYTES: usize = 16 << 10;
 /// The read buffer grows if it has less spare capacity than this.
@@ -70,7 +68,7 @@ pub(super) async fn serve(inner: Arc<GatewayState>, stream: HandedOver, control:
         _ => work.as_mut().poll(cx),
     });
     let ended = ended.await;
-    tracing::debug!(target: LOG_TARGET, %ended, "Redis connection ended");
+    tracing::debug!(%ended, "Redis connection ended");
 }
 
 struct Connection {
@@ -98,7 +96,7 @@ impl Connection {
         client.details.local = Some(stream.guest.info().local);
         client.details.connected_at = Some(std::time::Instant::now());
         let response_memory = ResponseShare::new(stream.memory.answers.clone(), stream.address);
-        let mut runner = Runner::new(inner, client, stream.guest.as_it_comes(), stream.toll.clone());
+        let mut runner = Runner::new(inner, client, stream.guest.implicit_caller(), stream.toll.clone());
         runner.responses = Some(response_memory.room());
         runner.update_client_list(false);
         Connection {
@@ -132,10 +130,10 @@ impl Connection {
 
     fn log_unknown_outcome(&self, reason: &str) {
         let (peer, now) = (self.stream.address, Instant::now().into_std());
-        if let Some(repeated) = self.runner.inner.log_limiter.lock().say(peer, "unknown outcome", now) {
+        if let Some(repeated) = self.runner.inner.log_limiter.lock().allow(peer, "unknown outcome", now) {
             // A script can return an error of any length.
             let reason = format!("{reason:.300}");
-            tracing::warn!(target: LOG_TARGET, %peer, reason, repeated, "Redis connection closed");
+            tracing::warn!(%peer, reason, repeated, "Redis connection closed");
         }
     }
 
@@ -299,7 +297,7 @@ impl Connection {
         }
         let (stream, buffer, timer) = (&mut self.stream, &mut self.buffer, &mut self.timer);
         let listener = self.runner.session.subscriber.as_ref();
-        let mut notified = pin!(listener.map(|listener| listener.rung()));
+        let mut notified = pin!(listener.map(|listener| listener.notified()));
         let limits = stream.limits.clone();
         let deadline = match self.partial_since {
             // Extends the deadline by one second per `SLOWEST_BYTES_PER_SECOND` received.

@@ -10,7 +10,7 @@ use weir_redis::waiters::Serving;
 
 use super::failure::unknown_outcome;
 use super::reply::Replies;
-use super::rows::told;
+use super::rows::error_message;
 use super::runner::{BatchInput, COMMAND_TIMEOUT, Runner, TOO_LARGE, TOO_MANY_CONFLICTS, with_timeout};
 use super::script_pool::needs_pool;
 
@@ -34,7 +34,7 @@ impl Runner {
             Ok(None) => return true,
             Ok(failure) => failure,
             Err(Error::Elsewhere(_)) => None,
-            Err(error) => Some(told(&error)),
+            Err(error) => Some(error_message(&error)),
         };
         out.truncate(begin);
         failure.inspect(|failure| out.error(failure)).is_some()
@@ -57,7 +57,7 @@ impl Runner {
                 true => with_timeout(topic.moment(keys)).await?,
                 false => Snapshot::default(),
             };
-            let batch = with_timeout(topic.turn_apart(snapshot)).await?;
+            let batch = with_timeout(topic.distributed_batch(snapshot)).await?;
             // Clients never block on a table with several partitions.
             let serving = Serving::new(&self.inner.waiters);
             let in_pool = input.any_command(needs_pool);

@@ -161,7 +161,7 @@ impl Forwarder {
     ) -> (Option<Connection>, ForwardOutcome) {
         let mut outcome = ForwardOutcome::default();
         let silent = async {
-            while self.node.is_known_to_run(node) {
+            while self.node.is_known_alive(node) {
                 sleep(HEARTBEAT_POLL).await;
             }
         };

@@ -14,7 +14,7 @@ use super::forward::PARTITION_QUERY_COMMAND;
 use super::keyspace::{MAX_KEYS, Query, TOO_MANY_BYTES, TOO_MANY_KEYS, to_halt};
 use super::parse::reply::{parse_error, split_header};
 use super::reply::{MAX_BYTES, Replies};
-use super::rows::{Halt, told};
+use super::rows::{Halt, error_message};
 use super::runner::Runner;
 use crate::service::Retry;
 
@@ -171,7 +171,7 @@ impl Runner {
             Ok(query) => match query.execute(topic, &mut reply).await {
                 Ok(()) => {}
                 Err(Error::Elsewhere(_)) => return None,
-                Err(error) => reply.error(&told(&error)),
+                Err(error) => reply.error(&error_message(&error)),
             },
         }
         Some(Bytes::copy_from_slice(reply.bytes()))

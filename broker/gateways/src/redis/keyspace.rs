@@ -14,7 +14,7 @@ use weir_redis::scan::{LARGEST_PAGE, Scan};
 use super::GatewayState;
 use super::commands::KeyspaceCommand;
 use super::reply::{MAX_BYTES, Replies};
-use super::rows::{Halt, told};
+use super::rows::{Halt, error_message};
 
 /// `KEYS` rejects tables with more keys than this.
 pub(super) const MAX_KEYS: u64 = 100_000;
@@ -98,11 +98,11 @@ pub(super) fn key_lister(inner: &GatewayState, table: &str) -> impl Fn(u64, usiz
 pub(super) fn to_halt(error: Error) -> Halt {
     match error {
         Error::Elsewhere(_) => Halt::Pause(error.into()),
-        _ => Halt::Error(told(&error).into()),
+        _ => Halt::Error(error_message(&error).into()),
     }
 }
 
-/// Converts a Redis error message, removing its prefix (such as `ERR`) because [`told`] adds one to the reply.
+/// Converts a Redis error message, removing its prefix (such as `ERR`) because [`error_message`] adds one to the reply.
 fn from_redis_error(error: &str) -> Error {
     Error::invalid(error.split_once(' ').map_or(error, |(_, text)| text))
 }

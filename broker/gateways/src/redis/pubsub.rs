@@ -75,7 +75,7 @@ impl Runner {
         for name in &names {
             listener.remove(source, name);
             // Flushes pending messages first: none may follow the unsubscribe confirmation.
-            session.is_closing |= !listener.tell(out);
+            session.is_closing |= !listener.deliver(out);
             reply_subscription_change(&args[0], Some(name), listener.count(), out);
         }
         session.subscriber = Some(listener).filter(|listener| listener.count() > 0);

@@ -17,7 +17,7 @@ use super::forward::{ForwardOutcome, KEY_STATE_COMMAND, WRONG_NODE_ERROR, is_rea
 use super::parse::Commands;
 use super::parse::reply::split_array;
 use super::reply::{MAX_BYTES, Replies};
-use super::rows::{Halt, told};
+use super::rows::{Halt, error_message};
 use super::runner::{BatchInput, COMMAND_TIMEOUT, Runner, reply_if_error};
 use super::script_pool::needs_pool;
 use super::session::MultiQueue;
@@ -69,7 +69,7 @@ impl Runner {
         let group = match self.next_command_group(commands, first) {
             Ok(group) => group,
             Err(error) => {
-                out.error(&told(&error));
+                out.error(&error_message(&error));
                 return Some(1);
             }
         };
@@ -118,7 +118,7 @@ impl Runner {
                 .collect();
             let (route, is_cross_partition) = match self.route_keys(&keys) {
                 Ok(route) => route,
-                Err(error) => return out.error(&told(&error)),
+                Err(error) => return out.error(&error_message(&error)),
             };
             match route {
                 Route::Here if is_cross_partition => {
@@ -267,8 +267,8 @@ impl Runner {
                 }
                 Route::Nowhere if retry.back_off(true).await => continue,
                 Route::Nowhere => {
-                    let reason = self.inner.tables.why_unreadable(self.session.topic.name(), None);
-                    out.error(&told(&Error::Unavailable(reason)));
+                    let reason = self.inner.tables.unreadable_reason(self.session.topic.name(), None);
+                    out.error(&error_message(&Error::Unavailable(reason)));
                     return;
                 }
             }

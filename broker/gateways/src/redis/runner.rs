@@ -27,7 +27,7 @@ use super::forwarded_waits::RemoteClient;
 use super::parse::Commands;
 use super::pubsub::PendingMessages;
 use super::reply::Replies;
-use super::rows::{Halt, told};
+use super::rows::{Halt, error_message};
 use super::script_pool::needs_pool;
 use super::server_commands::Client;
 use super::session::{MultiQueue, Session};
@@ -158,7 +158,7 @@ impl Runner {
             out.truncate(0);
             self.session.is_closing = false;
             if !retry.back_off(false).await {
-                (first..next).for_each(|_| out.error(&told(&error)));
+                (first..next).for_each(|_| out.error(&error_message(&error)));
                 return next;
             }
         }

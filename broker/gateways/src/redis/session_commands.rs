@@ -6,7 +6,7 @@ use weir_network::audit::Ending;
 
 use super::commands::SessionCommand;
 use super::reply::Replies;
-use super::rows::{Halt, told};
+use super::rows::{Halt, error_message};
 use super::runner::{BatchInput, Runner, with_timeout};
 use super::server_commands::{self, Client};
 use super::session::{MultiQueue, Session};
@@ -121,7 +121,7 @@ impl Runner {
         match with_timeout(topic.exists()).await {
             // `Elsewhere` means that the table exists on other nodes.
             Ok(_) | Err(Error::Elsewhere(_)) => {}
-            Err(error) => return Err(Halt::Error(told(&error).into())),
+            Err(error) => return Err(Halt::Error(error_message(&error).into())),
         }
         (self.session.topic, self.session.client.database) = (topic, name);
         Ok(())

@@ -19,8 +19,6 @@ use super::keyspace::{has_collections, run_blocking_or_halt};
 use super::rows::{Halt, Rows};
 use super::runner::with_timeout;
 
-const LOG_TARGET: &str = "broker::doors::redis::sweep";
-
 /// The pause between rounds is [`PAUSE_TO_SCAN_TIME_RATIO`] times the last round's scan time, but at least this.
 const MIN_PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_TO_SCAN_TIME_RATIO: u32 = 20;
@@ -66,7 +64,6 @@ async fn sweep_loop(inner: Weak<GatewayState>) {
                 Ok(swept) => _ = inner.sweeper.0.lock().insert(name, swept),
                 // The error may name a key.
                 Err(_) => tracing::debug!(
-                    target: LOG_TARGET,
                     table = name,
                     "cannot remove the records of deleted Redis collections; will retry"
                 ),

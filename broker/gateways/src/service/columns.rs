@@ -20,7 +20,7 @@ impl TableService {
         let allowed = self.authorizer.check_table(caller, Permission::Read, name, true);
         allowed.map_err(ApiError::forbidden)?;
         if !self.authorizer.topic_exists(name) {
-            self.tables.know_newest().await?;
+            self.tables.await_latest_metadata().await?;
         }
         if !self.authorizer.topic_exists(name) {
             return Err(ApiError::new(

@@ -25,7 +25,7 @@ impl TableService {
             Request::Commit(transaction) => {
                 // The digest covers the HTTP body, so that a retry is recognized on every node and by every release.
                 let id = match self.idempotency_key(context)? {
-                    Some(id) => Some(id.saying(&form.get(context, request).await?.body)),
+                    Some(id) => Some(id.with_content(&form.get(context, request).await?.body)),
                     None => None,
                 };
                 return Ok((Outcome::Reply(self.commit(context, transaction, id).await?), None));
@@ -190,7 +190,7 @@ impl TableService {
         if names.is_empty() {
             return Err(Error::invalid("the transaction has no reads, searches or writes").into());
         }
-        let (is_distributed, mut topics) = (self.tables.lie_apart(transaction.rows()), Vec::new());
+        let (is_distributed, mut topics) = (self.tables.spans_partitions(transaction.rows()), Vec::new());
         for name in names {
             let topic = Topic::new(self.tables.clone(), name, Values::Json, Vec::new());
             let keys = transaction.rows().filter(|(topic, _)| *topic == name);

@@ -12,7 +12,7 @@ use axum::http::{HeaderMap, HeaderValue};
 use bytes::Bytes;
 use model::{Error, Precondition, Result, Revision};
 use node::Node;
-use node::metadata::features::knows_security;
+use node::metadata::features::supports_security;
 use table_api::{ApiError, Change, Reply, RowChange, Transaction, Write, Written};
 use tables::{EarlierAttempt, TOO_FEW_REPLICAS, Topic, WriteId};
 
@@ -27,7 +27,7 @@ const MAX_BATCH_PASSES: usize = 4;
 
 /// Whether the cluster supports idempotency keys. An earlier release would apply a retry twice.
 pub(crate) fn is_supported(node: &Node) -> bool {
-    knows_security(&node.image())
+    supports_security(&node.image())
 }
 
 /// The headers that make up the idempotency key.
@@ -99,7 +99,9 @@ pub(super) async fn write_row_once(topic: Topic, write: RowChange, id: Option<Wr
         Precondition::At(revision) => revision.to_string(),
     };
     let end_ms = write.end.and_then(|end| end.ms(0)).unwrap_or(-1);
-    let id = id.saying(format!("{verb} {only_if} {end_ms}").as_bytes()).saying(body);
+    let id = id
+        .with_content(format!("{verb} {only_if} {end_ms}").as_bytes())
+        .with_content(body);
     let ids = vec![id.of_write(topic.name(), 0)];
     let topic = topic.with_ids(ids);
     let reply = |revision| {
@@ -202,7 +204,11 @@ pub(super) async fn write_batch_once(
             .entry(&write.key.0)
             .and_modify(|occurrence| *occurrence += 1)
             .or_default();
-        ids.push(write.digest(id, WriteId::saying).of_write(topic.name(), occurrence));
+        ids.push(
+            write
+                .digest(id, WriteId::with_content)
+                .of_write(topic.name(), occurrence),
+        );
     }
     let with_ids = |indexes: &[usize]| {
         topic

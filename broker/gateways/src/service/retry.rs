@@ -58,7 +58,7 @@ impl Retry {
 pub(super) async fn wait_for_node_failure(local: &Node, node: i32) -> String {
     loop {
         tokio::time::sleep(LIVENESS_POLL).await;
-        if node != local.meta().node_id && !local.is_known_to_run(node) {
+        if node != local.meta().node_id && !local.is_known_alive(node) {
             return format!("node {node} has stopped responding");
         }
     }

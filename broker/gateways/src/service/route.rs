@@ -216,9 +216,11 @@ fn is_read(request: &Request) -> bool {
 
 fn unavailable_reason(request: &Request, tables: &Tables) -> String {
     match request {
-        Request::Table(table, Operation::GetRow(key)) => tables.why_unreadable(&table.name, Some(slice::from_ref(key))),
-        Request::Table(table, Operation::Get { keys, .. }) => tables.why_unreadable(&table.name, Some(keys)),
-        Request::Table(table, _) if is_read(request) => tables.why_unreadable(&table.name, None),
+        Request::Table(table, Operation::GetRow(key)) => {
+            tables.unreadable_reason(&table.name, Some(slice::from_ref(key)))
+        }
+        Request::Table(table, Operation::Get { keys, .. }) => tables.unreadable_reason(&table.name, Some(keys)),
+        Request::Table(table, _) if is_read(request) => tables.unreadable_reason(&table.name, None),
         _ => "the partition of these rows has no leader: a majority of its replicas must be running".to_owned(),
     }
 }

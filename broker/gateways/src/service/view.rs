@@ -189,7 +189,7 @@ impl TableService {
     pub(crate) async fn list_views(&self, caller: &Caller, query: Option<&str>) -> Result<Value> {
         self.check_acls_current(caller)?;
         // If no controller is reachable, falls back to the local metadata.
-        let _ = self.tables.know_newest().await;
+        let _ = self.tables.await_latest_metadata().await;
         let image = self.authorizer.node.image().clone();
         let is_visible = |name: &&str| self.authorizer.allows(caller, Permission::Describe, name);
         let names = image.topics().map(|it| &*it.name).filter(|name| is_view(&image, name));
@@ -218,7 +218,7 @@ impl TableService {
     /// Whether a topic is a view. It may have just been created through another broker.
     async fn is_existing_view(&self, name: &str) -> Result<bool> {
         if !self.authorizer.topic_exists(name) {
-            self.tables.know_newest().await?;
+            self.tables.await_latest_metadata().await?;
         }
         Ok(is_view(&self.authorizer.node.image(), name))
     }

@@ -7,7 +7,7 @@ use node::Node;
 use sql::{Engine, Fault, Limits, SpillSpace};
 use table_api::ApiError;
 use tables::Tables;
-use weir_config::DoorsConfig;
+use weir_config::GatewaysConfig;
 use weir_network::authentication::Caller;
 use weir_network::connection::Control;
 use weir_network::connection::handover::HandedOver;
@@ -30,7 +30,7 @@ pub struct Sql {
 impl Sql {
     /// Creates an engine over `tables` and all topics of the cluster. It starts lazily, on the first query.
     pub fn new(
-        config: &DoorsConfig,
+        config: &GatewaysConfig,
         tables: Arc<Tables>,
         authorizer: Arc<TableAuthorizer>,
         client: Arc<InternalClient>,
@@ -50,7 +50,6 @@ impl Sql {
     }
 
     /// Lets queries spill up to `max_bytes` to the node's data directory.
-    #[doc(hidden)]
     pub fn with_spilling(mut self, node: &Node, max_bytes: u64) -> Self {
         if max_bytes > 0 {
             let space = SpillSpace::new(

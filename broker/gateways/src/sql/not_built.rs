@@ -5,7 +5,7 @@ use std::sync::Arc;
 use node::Node;
 use table_api::ApiError;
 use tables::Tables;
-use weir_config::DoorsConfig;
+use weir_config::GatewaysConfig;
 use weir_network::authentication::Caller;
 use weir_network::connection::Control;
 use weir_network::connection::handover::HandedOver;
@@ -23,7 +23,7 @@ pub struct Sql;
 impl Sql {
     /// Takes the same arguments as the real engine, and ignores them.
     pub fn new(
-        _: &DoorsConfig,
+        _: &GatewaysConfig,
         _: Arc<Tables>,
         _: Arc<TableAuthorizer>,
         _: Arc<InternalClient>,
@@ -32,7 +32,6 @@ impl Sql {
         Sql
     }
 
-    #[doc(hidden)]
     pub fn with_spilling(self, _: &Node, _: u64) -> Self {
         self
     }

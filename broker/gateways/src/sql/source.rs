@@ -14,7 +14,7 @@ use client::consume::{Consumer, FetchOptions, Position};
 use futures_util::{StreamExt, stream};
 use model::columns::Columns;
 use model::{Find, Index};
-use node::metadata::decide::says_table;
+use node::metadata::decide::is_table_config;
 use node::metadata::image::{self, Image, ResourceType};
 use sql::{At, Chunks, Error, Fault, PointReader, Record, Records, Result, Source, Topic, Wanted};
 use table_api::{Operation, Reply, Request, Search, Table};
@@ -75,7 +75,7 @@ impl CallerCatalog {
     }
 
     pub(super) fn describe(&self, image: &Image, topic: &image::Topic) -> Topic {
-        let is_table = says_table(image.overrides(ResourceType::Topic, &topic.name));
+        let is_table = is_table_config(image.overrides(ResourceType::Topic, &topic.name));
         let layout = tables::Layout::of(image, &topic.name);
         Topic {
             name: topic.name.to_string(),
@@ -168,7 +168,12 @@ impl Source for CallerCatalog {
         }
         if !self.catalog.service.authorizer.topic_exists(name) {
             // The topic may have just been created through another node, so this waits for the latest metadata.
-            self.catalog.service.tables.know_newest().await.map_err(unavailable)?;
+            self.catalog
+                .service
+                .tables
+                .await_latest_metadata()
+                .await
+                .map_err(unavailable)?;
         }
         let image = self.catalog.service.authorizer.node.image();
         Ok(image.topic(name).map(|topic| self.describe(&image, topic)))

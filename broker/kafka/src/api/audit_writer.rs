@@ -11,8 +11,6 @@ use weir_network::audit::file;
 
 use super::{Context, own_topics};
 
-const LOG_TARGET: &str = "broker::api::audit_writer";
-
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// How long shutdown waits for pending lines before it writes them to the broker's log instead.
@@ -26,8 +24,8 @@ impl Context {
             let written = self.flush_audit(false).await;
             if let Err(error) = &written {
                 self.audit.not_written();
-                if let Some(repeated) = self.node.may_say("the audit log", error) {
-                    tracing::error!(target: LOG_TARGET, %error, repeated, "cannot write the audit log; check weir.audit.to");
+                if let Some(repeated) = self.node.allow_log("the audit log", error) {
+                    tracing::error!(%error, repeated, "cannot write the audit log; check weir.audit.to");
                 }
             }
             tokio::time::sleep(if written.is_ok() { POLL_INTERVAL } else { RETRY_BACKOFF }).await;
@@ -92,7 +90,5 @@ impl Context {
 }
 
 fn write_to_broker_log(lines: &[Arc<str>]) {
-    lines
-        .iter()
-        .for_each(|line| tracing::info!(target: LOG_TARGET, "audit {line}"));
+    lines.iter().for_each(|line| tracing::info!("audit {line}"));
 }

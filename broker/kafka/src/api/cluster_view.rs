@@ -102,7 +102,7 @@ impl PartitionLeaders for LocalLeaders<'_> {
                 }
                 // A running leader reports the loss of its majority itself. After an unclean recovery or a demotion, fewer
                 // replicas vote than are assigned.
-                let known = known.filter(|it| self.node.is_known_to_run(it.node_id) || self.has_quorum(partition));
+                let known = known.filter(|it| self.node.is_known_alive(it.node_id) || self.has_quorum(partition));
                 let last_epoch = last_epoch();
                 let is_new = || index as usize >= self.cluster.map_or(0, |it| it.partitions_at_start(topic.id));
                 if known.is_none() && last_epoch.is_none() && self.has_quorum(partition) && is_new() {
@@ -152,8 +152,8 @@ impl PartitionLeaders for LocalLeaders<'_> {
         self.announced_leader(topic, index).map(|known| known.in_sync)
     }
 
-    fn leads_though_fenced(&self, broker: i32) -> bool {
-        self.node.is_known_to_run(broker) && self.node.peers().leaders().leads_any(broker)
+    fn is_fenced_leader(&self, broker: i32) -> bool {
+        self.node.is_known_alive(broker) && self.node.peers().leaders().leads_any(broker)
     }
 
     fn has_stopped(&self, broker: i32) -> bool {

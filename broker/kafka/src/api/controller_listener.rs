@@ -92,7 +92,7 @@ pub(super) fn describe_cluster(
     }
     let (node, own) = (&context.node, context.node.meta().node_id);
     let image = node.image();
-    let running = image.brokers().filter(|it| it.id == own || node.is_known_to_run(it.id));
+    let running = image.brokers().filter(|it| it.id == own || node.is_known_alive(it.id));
     let controllers = running.filter(|it| image.roles(it.id) != Roles::Broker);
     let controllers = controllers.filter_map(|controller| {
         let endpoint = controller.endpoint(PEER_LISTENER)?;

@@ -18,8 +18,6 @@ use weir_network::peers::{Lane, RequestOrigin};
 
 use super::{Api, Context, init_producer_id};
 
-const LOG_TARGET: &str = "broker::api::transactions::remote";
-
 impl Context {
     /// Writes the markers of decided transactions, for as long as it is polled. Only the first call has an effect.
     pub fn carry_out_orders(self: &Arc<Self>) -> impl Future<Output = ()> + use<> {
@@ -85,8 +83,8 @@ impl Broker for Context {
             ApiKey::Produce | ApiKey::ListOffsets => Lane::Partitions,
             _ => Lane::Shares,
         };
-        let response = self.cluster.as_ref()?.ask_broker(node_id, lane, &request.frame).await;
-        let log = |error: &_| tracing::debug!(target: LOG_TARGET, node_id, %error, "request to another broker failed");
+        let response = self.cluster.as_ref()?.call_broker(node_id, lane, &request.frame).await;
+        let log = |error: &_| tracing::debug!(node_id, %error, "request to another broker failed");
         response.inspect_err(log).ok()
     }
 

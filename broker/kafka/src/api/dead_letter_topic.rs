@@ -8,7 +8,7 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopicConfig;
 use kafka_protocol::protocol::StrBytes;
-use node::metadata::features::knows_kafka_4_4;
+use node::metadata::features::supports_kafka_4_4;
 use node::metadata::image::ResourceType;
 use weir_coordinator::share::Refused;
 
@@ -42,7 +42,7 @@ fn must_create(context: &Context, topic: &str) -> Result<bool, Refused> {
 }
 
 async fn create(context: &Arc<Context>, topic: &str) -> Result<(), Refused> {
-    let opt_in = knows_kafka_4_4(&context.node.image()).then_some((TOPIC_OPT_IN_SETTING, "true"));
+    let opt_in = supports_kafka_4_4(&context.node.image()).then_some((TOPIC_OPT_IN_SETTING, "true"));
     let configs = opt_in.into_iter().chain([("message.timestamp.type", "CreateTime")]);
     let configs = configs.map(|(name, value)| {
         CreatableTopicConfig::default()

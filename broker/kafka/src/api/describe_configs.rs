@@ -203,7 +203,7 @@ fn describe_link(
             .with_config_source(ConfigSource::DynamicTopic.id())
     };
     let shown = |(name, value): (&String, &String)| entry(name.clone(), (!is_secret(name)).then(|| value.clone()));
-    let mut report = context.links.get().and_then(|links| links.ask(link));
+    let mut report = context.links.get().and_then(|links| links.refresh_report(link));
     let of_controller = relayed.iter().find(|it| it.resource_name.as_str() == link);
     if let (Some(report), Some(result)) = (&mut report, of_controller) {
         let entries = result.configs.iter();

@@ -1,7 +1,7 @@
 //! DescribeLogDirs, versions 1 to 5 (KIP-113, KIP-827): each log directory, with the size of its partitions. As in
 //! Kafka, partitions without a local replica are omitted. So is the metadata log, which is not a topic.
 //!
-//! An offline partition reports the cause in a Weir-specific tagged field ([`node::trouble`]); the first directory has
+//! An offline partition reports the cause in a Weir-specific tagged field ([`node::metadata::fault`]); the first directory has
 //! that field for the metadata log. Unlike in Kafka, an offline directory lists its partitions. The lag of a future
 //! replica is counted in whole segments. A tie-breaker is listed only while it leads, or if the request has
 //! [`TIE_BREAKER_TAG`]. Other tagged fields of the first directory list the tables that cannot be loaded
@@ -28,8 +28,6 @@ use weir_wire::codec_gaps::describe_log_dirs;
 
 use super::Context;
 use super::response_budget::check_count;
-
-const LOG_TARGET: &str = "broker::api::describe_log_dirs";
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body = or_close!(describe_log_dirs::decode(&request.body, request.header.api_version));
@@ -114,13 +112,15 @@ fn describe(node: &Node, dir: &LogDir, content: DirContents) -> DescribeLogDirsR
     let failed = ResponseError::KafkaStorageError.code();
     let space = match dir.space() {
         Ok(space) => space,
-        Err(_) if dir.why_offline().is_some() => return result.with_error_code(failed).with_topics(topics.collect()),
+        Err(_) if dir.offline_reason().is_some() => {
+            return result.with_error_code(failed).with_topics(topics.collect());
+        }
         Err(error) => {
-            tracing::warn!(target: LOG_TARGET, %error, "cannot inspect the data directory");
+            tracing::warn!(%error, "cannot inspect the data directory");
             return result.with_error_code(failed);
         }
     };
-    let mut tagged_dir = fault_tagged_fields(node.metadata_trouble().filter(|_| dir.is_first()).as_ref());
+    let mut tagged_dir = fault_tagged_fields(node.metadata_fault().filter(|_| dir.is_first()).as_ref());
     tagged_dir.extend(node.meta().place.map(|_| (client::admin::NODE_TAG, Bytes::new())));
     tagged_dir.extend(fault::tagged_strays(space.strays));
     result
@@ -157,7 +157,7 @@ fn partitions_by_dir(
     for partition in listed.filter(|it| is_requested(&it.topic, it.id.partition)) {
         let reader = partition.reader();
         let entry = || DescribeLogDirsPartition::default().with_partition_index(partition.id.partition);
-        let fault = partition.trouble().filter(|_| !node.is_deleted(partition.id.topic_id));
+        let fault = partition.fault().filter(|_| !node.is_deleted(partition.id.topic_id));
         let here = entry()
             .with_partition_size(saturating_i64(reader.size()))
             .with_offset_lag((reader.high_watermark().offset - reader.end_offset()).max(0))

@@ -64,7 +64,7 @@ async fn transfer_leaders(context: &Context, mut pending: Vec<Election>, deadlin
         if now >= retry_at {
             retry_at = now + RETRY_INTERVAL;
             for election in &pending {
-                context.node.ask_hand_over(election.group, election.preferred);
+                context.node.request_leader_transfer(election.group, election.preferred);
             }
         }
         _ = timeout_at(deadline.min(retry_at), reported).await;

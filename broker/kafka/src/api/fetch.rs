@@ -107,7 +107,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         auth_errors = authorize(authorizer, &fetching.asked, version, from_replica);
     }
     let quota_client = context.quota_client(&request).map(Box::new);
-    let quota_cap = quota_client.as_ref().map_or(u64::MAX, |client| client.most_read());
+    let quota_cap = quota_client
+        .as_ref()
+        .map_or(u64::MAX, |client| client.max_fetch_bytes());
     let fetch = Fetch {
         auth_errors,
         quota_client,
@@ -394,10 +396,10 @@ impl Fetch {
         if let Some(client) = &self.quota_client
             && let bytes @ 1.. = found.iter().flat_map(|it| &it.data.records).map(Part::len).sum::<u64>()
         {
-            let verdict = client.ask(Kind::Consume, bytes as f64);
+            let verdict = client.try_charge(Kind::Consume, bytes as f64);
             response.throttle_time_ms = i32::try_from(verdict.pause_ms).unwrap_or(i32::MAX);
             if !verdict.is_granted {
-                response.session_id = context.fetch_sessions.withhold(&self.fetching);
+                response.session_id = context.fetch_sessions.throttled_session_id(&self.fetching);
                 return response.into_response(&self.header).into();
             }
         }
@@ -416,12 +418,13 @@ impl Fetch {
             if self.fetching.incremental {
                 found.retain(|found| {
                     has_records(&found.data)
-                        || reported_offsets(&found.data).is_none_or(|offsets| session.is_news(&found.key, offsets))
+                        || reported_offsets(&found.data)
+                            .is_none_or(|offsets| session.has_new_offsets(&found.key, offsets))
                         || found.data.diverging_epoch.is_some()
                         || found.data.preferred_read_replica >= 0
                 });
             }
-            session.tell(&updates, self.fetching.incremental);
+            session.record_offsets(&updates, self.fetching.incremental);
         }
         let leaders = found.iter().filter_map(|found| found.data.current_leader);
         let named = leaders.map(|leader| leader.leader_id).collect();

@@ -29,8 +29,6 @@ use super::response_budget::check_count;
 use crate::controller::decide::{ApiError, auto_create_topics};
 use crate::error_fields::ErrorFields;
 
-const LOG_TARGET: &str = "broker::api::find_coordinator";
-
 const KEY_TYPE_GROUP: i8 = 0;
 const KEY_TYPE_TRANSACTION: i8 = 1;
 pub(super) const KEY_TYPE_SHARE: i8 = 2;
@@ -95,7 +93,7 @@ fn find<M: Machine>(
         )
         .await;
         if ready.is_err() {
-            tracing::warn!(target: LOG_TARGET, "timed out waiting for topic {} to become ready", M::TOPIC);
+            tracing::warn!("timed out waiting for topic {} to become ready", M::TOPIC);
         }
         respond(&context, shards, &request, keys)
     })
@@ -185,7 +183,7 @@ async fn ensure_coordinator_partitions<M: Machine>(
         let (created, result) = change.await_applied(&context.node, CREATE_TIMEOUT).await;
         let refusal = created.into_iter().find_map(|topic| topic.result.err());
         if let Some(error) = refusal.or(result.err()) {
-            tracing::warn!(target: LOG_TARGET, %error, "cannot create topic {}", M::TOPIC);
+            tracing::warn!(%error, "cannot create topic {}", M::TOPIC);
             return;
         }
     }

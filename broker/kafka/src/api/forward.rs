@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use kafka_protocol::messages::{ApiKey, IncrementalAlterConfigsRequest, InitProducerIdRequest};
-use node::metadata::features::{has_level_2, knows_security};
+use node::metadata::features::{has_level_2, supports_security};
 use weir_config::BrokerConfig;
 use weir_network::connection::{ConnectionInfo, Outcome, Request, Service};
 use weir_network::peers::{Cluster, Forwarded, ForwardedRequests, RequestOrigin};
@@ -186,7 +186,7 @@ pub(super) fn forward(context: &Arc<Context>, request: Request, handler: Handler
             }
             Forwarded::NotSent => handler(&context, request),
             // An older controller closes the connection on these APIs, so return the local handler's error.
-            Forwarded::Unknown if is_quota_or_scram_change(&request) && !knows_security(&context.node.image()) => {
+            Forwarded::Unknown if is_quota_or_scram_change(&request) && !supports_security(&context.node.image()) => {
                 handler(&context, request)
             }
             Forwarded::Unknown => Outcome::Close(

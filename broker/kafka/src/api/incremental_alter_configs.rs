@@ -29,8 +29,6 @@ use crate::controller::describe::BROKER_LOGGER;
 use crate::error_fields::fail_remaining;
 use crate::loggers::{Change, LoggerError};
 
-const LOG_TARGET: &str = "broker::api::incremental_alter_configs";
-
 /// The config operations (`AlterConfigOp.OpType`).
 pub(super) const SET: i8 = 0;
 pub(super) const DELETE: i8 = 1;
@@ -136,7 +134,6 @@ async fn take_unresolvable_resources(body: &mut IncrementalAlterConfigsRequest) 
                     problem = Some(format!("Cannot resolve host {host:?} in {PER_IP_OVERRIDES}: {error}"))
                 }
                 Err(_) => tracing::warn!(
-                    target: LOG_TARGET,
                     host,
                     "timed out resolving a host in {PER_IP_OVERRIDES}; applying the setting anyway"
                 ),

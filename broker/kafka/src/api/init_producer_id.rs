@@ -30,8 +30,6 @@ use crate::controller::decide::{
 };
 use reserve::Reserve;
 
-const LOG_TARGET: &str = "broker::api::init_producer_id";
-
 const NO_ID: i64 = -1;
 const NO_EPOCH: i16 = -1;
 /// The first version whose clients understand PRODUCER_FENCED.
@@ -167,8 +165,8 @@ impl ProducerIds {
             }
         });
         let proposal = proposal.map_err(|error| {
-            if let Some(repeated) = node.may_say("producer ids", &error) {
-                tracing::warn!(target: LOG_TARGET, %error, repeated, "cannot allocate producer IDs");
+            if let Some(repeated) = node.allow_log("producer ids", &error) {
+                tracing::warn!(%error, repeated, "cannot allocate producer IDs");
             }
             match errors::of_metadata(&error) {
                 // Clients retry COORDINATOR_LOAD_IN_PROGRESS, but treat NOT_CONTROLLER as fatal.
@@ -177,7 +175,7 @@ impl ProducerIds {
             }
         })?;
         let block = proposal.response.map_err(|error: ProducerIdsExhausted| {
-            tracing::error!(target: LOG_TARGET, %error);
+            tracing::error!(%error);
             ResponseError::UnknownServerError
         })?;
         let end = proposal.end.ok_or(ResponseError::UnknownServerError)?;

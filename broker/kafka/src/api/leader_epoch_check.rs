@@ -9,13 +9,13 @@ const NO_EPOCH: i32 = -1;
 
 /// Whether this node has just become leader and has not yet established the high watermark.
 pub(super) fn is_new_leader(partition: &Partition) -> bool {
-    partition.has_company() && partition.leader_epoch().is_some() && partition.established_epoch().is_none()
+    partition.may_be_replicated() && partition.leader_epoch().is_some() && partition.established_epoch().is_none()
 }
 
 /// Whether an offline replica still serves reads. Only a sole replica does: one of several cannot tell how much of its
 /// log is committed.
 pub(super) fn serves_reads_offline(partition: &Partition) -> bool {
-    !partition.has_company() && partition.out_of_service().is_some()
+    !partition.may_be_replicated() && partition.out_of_service().is_some()
 }
 
 /// Checks that this node leads and that the client's leader epoch, unless -1, is current (KIP-320).

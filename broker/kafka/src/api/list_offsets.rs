@@ -120,7 +120,7 @@ fn uncommitted_ends(context: &Context, request: &ListOffsetsRequest) -> Vec<(Arc
         let partition = locator.find(TopicKey::Name(topic), query.partition_index).here()?;
         let end = partition.uncommitted_end()?;
         // A follower returns an error, so there is nothing to wait for.
-        if partition.has_company() && partition.leader_epoch().is_none() {
+        if partition.may_be_replicated() && partition.leader_epoch().is_none() {
             return None;
         }
         Some((Arc::as_ptr(partition), (partition.clone(), end)))

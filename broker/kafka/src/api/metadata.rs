@@ -24,8 +24,6 @@ use super::{Context, cluster_view, reply};
 use crate::controller::decide::{CreatedTopic, auto_create_topics};
 use crate::controller::describe::{metadata, topics_to_create};
 
-const LOG_TARGET: &str = "broker::api::metadata";
-
 /// How long a request waits for auto-created topics. Well below client timeouts, because clients retry after an error.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -64,9 +62,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             created = topics;
             audit_created(&context, &request, &created, result.is_ok());
             if let Err(error) = result
-                && let Some(repeated) = context.node.may_say("topics to be made", &error)
+                && let Some(repeated) = context.node.allow_log("topics to be made", &error)
             {
-                tracing::warn!(target: LOG_TARGET, %error, repeated, "automatic topic creation has not completed");
+                tracing::warn!(%error, repeated, "automatic topic creation has not completed");
             }
         }
         context
@@ -187,7 +185,7 @@ fn log_creation_errors(created: &[CreatedTopic]) {
         .filter_map(|topic| Some((&topic.name, topic.result.as_ref().err()?)));
     if let Some((topic, error)) = refused.next() {
         let others = refused.count();
-        tracing::warn!(target: LOG_TARGET, %topic, %error, others, "automatic topic creation failed");
+        tracing::warn!(%topic, %error, others, "automatic topic creation failed");
     }
 }
 

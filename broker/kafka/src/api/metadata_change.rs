@@ -20,8 +20,6 @@ use super::Context;
 use crate::controller::decide::{self, ApiError, Decision};
 use crate::live_config::{BrokerSchema, controller_settings};
 
-const LOG_TARGET: &str = "broker::api::changes";
-
 /// How long a topic creation waits for partitions on other nodes to get a leader.
 const LEADER_WAIT: Duration = Duration::from_secs(2);
 
@@ -73,8 +71,8 @@ pub(super) fn propose<R>(
             Ok(proposal.end.unwrap_or(seen))
         }
         Err(error) => {
-            if let Some(repeated) = context.node.may_say("a change of the metadata", &error) {
-                tracing::warn!(target: LOG_TARGET, %error, repeated, "cannot append a change to the metadata log");
+            if let Some(repeated) = context.node.allow_log("a change of the metadata", &error) {
+                tracing::warn!(%error, repeated, "cannot append a change to the metadata log");
             }
             Err(match errors::of_metadata(&error) {
                 code @ ResponseError::NotController => ApiError::new(code, "No controller is active."),
@@ -164,7 +162,7 @@ async fn wait_for_leader(node: &Node, id: GroupId) {
 pub(super) async fn await_committed(node: &Node, end: BatchEnd) -> Result<(), ApiError> {
     match node.metadata_partition().committed(end).await {
         Ok(Committed::Yes) => Ok(()),
-        Ok(Committed::Overruled) => Err(ApiError::new(
+        Ok(Committed::Overwritten) => Err(ApiError::new(
             ResponseError::NotController,
             "The controller changed, and the metadata change was not applied. Retry the request.",
         )),

@@ -98,7 +98,6 @@ mod coordinator_tests;
 #[cfg(test)]
 mod node_tests;
 #[cfg(any(test, feature = "test-support"))]
-#[doc(hidden)]
 pub mod test_node;
 #[cfg(test)]
 mod topic_churn_tests;
@@ -274,10 +273,8 @@ pub struct Context {
     /// The cluster links. Set after they have started.
     pub links: OnceLock<Arc<link::Links>>,
     /// The stalls found in the watchdog's last sample.
-    #[doc(hidden)]
     pub stalls: ArcSwap<Vec<client::admin::StallReport>>,
     /// The partitions that this node has recovered uncleanly as controller.
-    #[doc(hidden)]
     pub unclean_recoveries: AtomicU64,
     /// The table engine. Set after the gateways have started.
     pub tables: OnceLock<std::sync::Weak<tables::Tables>>,
@@ -448,7 +445,7 @@ impl Service for Api {
         self.context.fetch_interrupter.interrupt_all();
     }
 
-    fn press(&self) {
+    fn on_memory_pressure(&self) {
         self.context.fetch_interrupter.signal_memory_pressure();
     }
 }

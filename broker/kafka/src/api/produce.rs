@@ -221,7 +221,7 @@ fn respond_after_commit(header: RequestHeader, job: ProduceJob, timeout_ms: i32)
                         errors::unless_deleted(ResponseError::KafkaStorageError, &context.node, written.id.topic_id);
                     *result = rejection_response(result.index, error, None);
                 }
-                Ok(Committed::Overruled) => {
+                Ok(Committed::Overwritten) => {
                     *result = rejection_response(result.index, ResponseError::NotLeaderOrFollower, None)
                 }
                 Ok(Committed::Unknown) if written.leader_epoch().is_some() && written.lacks_replicas() => {
@@ -316,7 +316,7 @@ impl ProduceJob {
 
     /// Requests a flush of the batches appended so far.
     fn request_flush(&self) {
-        self.waiting.iter().for_each(|waiting| waiting.commit.hurry());
+        self.waiting.iter().for_each(|waiting| waiting.commit.expedite());
     }
 
     /// Fails every batch that has not been appended yet.
@@ -385,7 +385,7 @@ impl ProduceJob {
         let term = || {
             Some((
                 partition.id,
-                partition.has_company().then(|| partition.leader_epoch())??,
+                partition.may_be_replicated().then(|| partition.leader_epoch())??,
             ))
         };
         // A partition accepts any sequence number from an unknown producer, so it cannot detect that producer's gaps.

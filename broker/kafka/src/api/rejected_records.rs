@@ -10,8 +10,6 @@ use node::metadata::image::Image;
 use parking_lot::Mutex;
 use weir_metrics::{Collector, Kind, TextWriter};
 
-const LOG_TARGET: &str = "broker::api::rejected_records";
-
 /// The minimum interval between warnings for one topic and reason.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Beyond this many series, the one that was logged longest ago is dropped.
@@ -29,7 +27,6 @@ struct RejectionCounter {
 
 impl RejectedRecords {
     /// Drops the series of topics that no longer exist.
-    #[doc(hidden)]
     pub fn forget_deleted_topics(&self, image: &Image) {
         self.0.lock().retain(|(topic, _), _| image.topic(topic).is_some());
     }
@@ -51,7 +48,7 @@ impl RejectedRecords {
             series.logged = Some(Instant::now());
             let total = series.records;
             drop(all);
-            tracing::warn!(target: LOG_TARGET, %topic, reason, total, "table rejects produced records: {}", fix());
+            tracing::warn!(%topic, reason, total, "table rejects produced records: {}", fix());
         }
     }
 }

@@ -11,16 +11,13 @@ use weir_network::connection::{Outcome, Request};
 
 use super::{Context, reply};
 
-const LOG_TARGET: &str = "broker::api::without_sasl";
-
 const ILLEGAL_SASL_STATE: i16 = ResponseError::IllegalSaslState.code();
 
 pub(super) fn handshake(context: &Arc<Context>, request: Request) -> Outcome {
     // Log the cause, because most clients report only that authentication failed.
     let peer = request.connection.peer;
-    if let Some(repeated) = context.node.may_say("SASL", &peer.ip()) {
+    if let Some(repeated) = context.node.allow_log("SASL", &peer.ip()) {
         tracing::warn!(
-            target: LOG_TARGET,
             %peer,
             repeated,
             "a client attempted SASL authentication on a listener without SASL; it must use security.protocol={}",

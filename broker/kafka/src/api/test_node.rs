@@ -82,7 +82,7 @@ impl TestNode {
             context.telemetry.clone(),
         ])));
         register(&node, &config);
-        while node.go_on() {}
+        while node.run_once() {}
         let threads = NodeThreads::start(&node).unwrap();
         TestNode {
             api: Api::new(context.clone()),
@@ -250,7 +250,7 @@ fn connection(listener: &str) -> Arc<ConnectionInfo> {
         shown: Default::default(),
         sequence: Default::default(),
         astray: Default::default(),
-        muting: Default::default(),
+        mute_request: Default::default(),
     })
 }
 

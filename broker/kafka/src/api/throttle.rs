@@ -103,7 +103,7 @@ impl QuotaMeter {
     fn mute_connection(&self, pause_ms: u64) {
         if pause_ms > 0 {
             let pause_ms = pause_ms.min(i32::MAX as u64);
-            self.connection.muting.ask(Duration::from_millis(pause_ms));
+            self.connection.mute_request.mute(Duration::from_millis(pause_ms));
         }
     }
 }

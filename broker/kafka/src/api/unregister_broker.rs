@@ -20,7 +20,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 
 /// Abandons a node's data directory, and responds.
 pub(super) fn unregister(context: &Arc<Context>, request: Request, node_id: i32) -> Outcome {
-    let refusal = context.node.refuses_to_give_up(node_id);
+    let refusal = context.node.decommission_error(node_id);
     let change = propose(context, &request, |decide| match refusal {
         Some(refusal) => Decision::without_records(Err(ApiError::from(refusal))),
         None => {

@@ -50,7 +50,7 @@ fn seal_users(context: &Context) -> Result<Vec<u8>, String> {
     let path = context.config.load().settings().text(setting);
     let path = path.ok_or_else(|| format!("broker {node} has no {setting}: set it on all brokers to back up users"))?;
     sealed_users::seal(&context.node.image(), path.as_ref()).map_err(|error| {
-        if let Some(repeated) = context.node.may_say("encrypting users", &error) {
+        if let Some(repeated) = context.node.allow_log("encrypting users", &error) {
             tracing::warn!(%error, repeated, "cannot encrypt the users for a backup");
         }
         format!("broker {node} cannot use its {setting}: see its log")

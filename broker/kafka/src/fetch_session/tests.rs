@@ -152,26 +152,28 @@ fn tracks_reported_offsets_and_rotates_read_order() {
         log_start_offset: 0,
     };
     let key = full.asked[0].key.clone();
-    assert!(session.lock().is_news(&key, sent));
+    assert!(session.lock().has_new_offsets(&key, sent));
     let other = full.asked[1].key.clone();
     let first = [(other, Some(sent), false), (key.clone(), Some(sent), true)];
-    session.lock().tell(&first, false);
-    session.lock().tell(&[], true);
+    session.lock().record_offsets(&first, false);
+    session.lock().record_offsets(&[], true);
     assert_eq!(
         session.lock().order,
         [first[0].0.clone(), key.clone()],
         "the order of the first response"
     );
-    session.lock().tell(&[first[1].clone(), first[0].clone()], false);
+    session
+        .lock()
+        .record_offsets(&[first[1].clone(), first[0].clone()], false);
     assert_eq!(session.lock().order[0], key);
-    session.lock().tell(&[(key.clone(), Some(sent), true)], true);
-    assert!(!session.lock().is_news(&key, sent));
+    session.lock().record_offsets(&[(key.clone(), Some(sent), true)], true);
+    assert!(!session.lock().has_new_offsets(&key, sent));
     assert_eq!(
         offsets(&sessions.begin(&request(1, 1, &[]), 12, 0, |_| true, || 2).unwrap()),
         [(1, 0), (0, 0)]
     );
-    session.lock().tell(&[(key.clone(), None, false)], true);
-    assert!(session.lock().is_news(&key, sent));
+    session.lock().record_offsets(&[(key.clone(), None, false)], true);
+    assert!(session.lock().has_new_offsets(&key, sent));
 }
 
 #[test]

@@ -22,7 +22,7 @@ fn reports_levels_from_log_directives() {
     assert_eq!(all.levels().len(), NAMED.len() + 2);
     assert_eq!(level(&all, ROOT), Some(Level::Info));
     assert_eq!(level(&all, "broker::node"), Some(Level::Debug));
-    assert_eq!(level(&all, "broker::api"), Some(Level::Info));
+    assert_eq!(level(&all, "weir_kafka"), Some(Level::Info));
     assert_eq!(level(&all, "hyper"), Some(Level::Warn));
     assert_eq!(level(&loggers("").0, ROOT), Some(Level::Error));
     assert_eq!(level(&loggers("broker=info").0, "storage"), Some(Level::Off));
@@ -32,22 +32,27 @@ fn reports_levels_from_log_directives() {
 fn module_inherits_parent_level_unless_set() {
     let (all, applied) = loggers("info,[span]=trace");
     all.alter(
-        &[("broker", Change::Set("WARN")), ("broker::api", Change::Set("TRACE"))],
+        &[("broker", Change::Set("WARN")), ("weir_kafka", Change::Set("TRACE"))],
         false,
     )
     .unwrap();
     assert_eq!(level(&all, "broker::node"), Some(Level::Warn));
-    assert_eq!(level(&all, "broker::api"), Some(Level::Trace));
+    assert_eq!(level(&all, "weir_kafka"), Some(Level::Trace));
     assert_eq!(level(&all, "storage"), Some(Level::Info));
-    assert_eq!(
-        applied.lock().last().unwrap(),
-        "info,broker=warn,broker::api=trace,[span]=trace"
-    );
+    let filter = applied.lock().last().unwrap().clone();
+    for directive in [
+        "info,broker=warn,",
+        ",node=warn,",
+        ",weir_network=warn,",
+        ",weir_kafka=trace,",
+    ] {
+        assert!(filter.contains(directive), "{filter}");
+    }
     all.alter(&[("broker", Change::Unset)], false).unwrap();
     assert_eq!(level(&all, "broker::node"), Some(Level::Info));
     all.alter(&[(ROOT, Change::Set("FATAL"))], false).unwrap();
     assert_eq!(level(&all, "storage"), Some(Level::Fatal));
-    assert_eq!(applied.lock().last().unwrap(), "off,broker::api=trace,[span]=trace");
+    assert_eq!(applied.lock().last().unwrap(), "off,weir_kafka=trace,[span]=trace");
 }
 
 #[test]

@@ -13,8 +13,6 @@ mod instance;
 pub mod otlp;
 mod series;
 
-const LOG_TARGET: &str = "broker::telemetry";
-
 #[cfg(test)]
 mod tests;
 
@@ -37,9 +35,6 @@ use weir_network::connection::ConnectionInfo;
 use instance::Instance;
 use otlp::MalformedMetrics;
 use series::{AllSeries, truncate};
-
-// An alias for compatibility with released versions.
-pub use MetricsSubscription as Asked;
 
 /// The maximum number of tracked clients, as in Kafka. The one that expires first is evicted.
 pub const MAX_INSTANCES: usize = 16_384;
@@ -257,7 +252,7 @@ impl SubscriptionEntry {
     fn parse(name: &str, overrides: &Overrides) -> Self {
         let subscription = Subscription::new(overrides);
         if let Err(error) = &subscription {
-            tracing::warn!(target: LOG_TARGET, name, %error, "ignoring an invalid client metrics subscription");
+            tracing::warn!(name, %error, "ignoring an invalid client metrics subscription");
         }
         SubscriptionEntry {
             name: name.to_owned(),

@@ -77,7 +77,7 @@ fn connection() -> Arc<ConnectionInfo> {
         shown: Default::default(),
         sequence: Default::default(),
         astray: Default::default(),
-        muting: Default::default(),
+        mute_request: Default::default(),
     })
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::error::ResponseError;
-use node::metadata::features::{NEEDS_LEVEL_2, NOT_UPGRADED, has_level_2, knows_security};
+use node::metadata::features::{NEEDS_LEVEL_2, NOT_UPGRADED, has_level_2, supports_security};
 use tokio::time::{sleep, timeout};
 use weir_config::users::UsersConfig;
 use zeroize::Zeroizing;
@@ -14,8 +14,6 @@ use zeroize::Zeroizing;
 use super::password;
 use crate::api::Context;
 use crate::controller::decide::ApiError;
-
-const LOG_TARGET: &str = "broker::users::first";
 
 const PASSWORD_ENV_VAR: &str = "WEIR_ADMIN_PASSWORD";
 /// How long startup waits for the users. After that, creation is retried in the background.
@@ -38,10 +36,10 @@ pub async fn make(context: &Arc<Context>) -> Result<(), FirstUserError> {
     };
     if has_users(context) {
         if config.admin.is_some() && !user_exists(context, user) {
-            tracing::warn!(target: LOG_TARGET, "super user {user} has no stored password, and was not created because other users exist");
+            tracing::warn!("super user {user} has no stored password, and was not created because other users exist");
         }
         for (name, _) in config.initial.iter().filter(|(name, _)| !user_exists(context, name)) {
-            tracing::warn!(target: LOG_TARGET, "initial user {name} has no stored password, and was not created because other users exist");
+            tracing::warn!("initial user {name} has no stored password, and was not created because other users exist");
         }
         return Ok(());
     }
@@ -50,7 +48,7 @@ pub async fn make(context: &Arc<Context>) -> Result<(), FirstUserError> {
         let obstacle = creation_blocker(context, users.len());
         let task = tokio::spawn(create_with_retries(context.clone(), users));
         if let Some(obstacle) = obstacle {
-            tracing::warn!(target: LOG_TARGET, "cannot create the first user {user} yet: {obstacle}");
+            tracing::warn!("cannot create the first user {user} yet: {obstacle}");
             return Ok(());
         }
         match timeout(STARTUP_WAIT, task).await {
@@ -79,7 +77,7 @@ fn initial_users(config: &UsersConfig) -> Result<Vec<(String, Zeroizing<String>)
 /// create only the first.
 fn creation_blocker(context: &Context, users: usize) -> Option<&'static str> {
     let image = context.node.image();
-    if !knows_security(&image) {
+    if !supports_security(&image) {
         return Some(NOT_UPGRADED);
     }
     (users > 1 && context.cluster.is_some() && !has_level_2(&image)).then_some(NEEDS_LEVEL_2)
@@ -95,8 +93,8 @@ async fn create_with_retries(context: Arc<Context>, users: Vec<(String, Zeroizin
                 Ok(()) => is_granted = true,
                 Err(error) if error.error == ResponseError::UnacceptableCredential => return Err(error),
                 Err(error) => {
-                    if let Some(repeated) = context.node.may_say("the first user", &error) {
-                        tracing::warn!(target: LOG_TARGET, user, %error, repeated, "cannot create the first user yet; retrying");
+                    if let Some(repeated) = context.node.allow_log("the first user", &error) {
+                        tracing::warn!(user, %error, repeated, "cannot create the first user yet; retrying");
                     }
                 }
             }
@@ -106,7 +104,7 @@ async fn create_with_retries(context: Arc<Context>, users: Vec<(String, Zeroizin
         }
     }
     for (user, _) in users.into_iter().filter(|(user, _)| user_exists(&context, user)) {
-        tracing::info!(target: LOG_TARGET, user, "user created; later starts do not read its password");
+        tracing::info!(user, "user created; later starts do not read its password");
     }
     Ok(())
 }

@@ -16,8 +16,6 @@ use weir_config::users::TokenConfig;
 
 use crate::controller::decide;
 
-const LOG_TARGET: &str = "broker::users";
-
 /// The credential store for a node's listeners.
 pub fn credentials(node: &Arc<Node>, config: &BrokerConfig) -> Arc<dyn Credentials> {
     Arc::new(MetadataCredentials {
@@ -33,7 +31,7 @@ pub fn remove_expired_tokens(node: &Node) {
         && let Some(now_ms) = node.clock().agreed_wall_ms()
         && let Err(error) = node.propose(|image| decide::remove_expired_tokens(image, now_ms))
     {
-        tracing::warn!(target: LOG_TARGET, %error, "cannot remove expired delegation tokens; will retry");
+        tracing::warn!(%error, "cannot remove expired delegation tokens; will retry");
     }
 }
 

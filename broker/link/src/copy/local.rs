@@ -84,7 +84,7 @@ impl LocalPartition {
             Ok(())
         });
         if let Some(end) = end {
-            Commit::new(self.partition.clone(), end).hurry();
+            Commit::new(self.partition.clone(), end).expedite();
         }
         (bytes, appended)
     }

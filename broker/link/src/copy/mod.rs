@@ -239,7 +239,7 @@ impl Copier {
         if queries.is_empty() {
             return;
         }
-        let starts = source.offsets_at_hand(&queries).await;
+        let starts = source.offsets_by_partition(&queries).await;
         for (at, _) in &queries {
             let key = (at.0.as_str().into(), at.1);
             let found = match starts.as_ref().map(|starts| starts.get(at)) {

@@ -230,7 +230,10 @@ pub(super) async fn end_offsets(
 ) -> Result<(Offsets, Offsets), String> {
     let queries: Vec<_> = mirrored.iter().map(|at| (at.clone(), OffsetSpec::Latest)).collect();
     let ends_of = async |cluster: &Cluster| {
-        let offsets = cluster.offsets_at_hand(&queries).await.map_err(|it| it.to_string())?;
+        let offsets = cluster
+            .offsets_by_partition(&queries)
+            .await
+            .map_err(|it| it.to_string())?;
         let known = offsets.into_iter().filter_map(|(at, end)| Some((at, end.ok()??)));
         Ok::<Offsets, String>(known.collect())
     };

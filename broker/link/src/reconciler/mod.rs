@@ -21,8 +21,6 @@ use crate::report::{Comparison, reports};
 use groups::{Offsets, SyncedGroupOffsets};
 use tombstones::TombstoneLossDetector;
 
-const LOG_TARGET: &str = "link::steward";
-
 /// The pause between rounds, unless a status request ends it early.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(5);
 /// The minimum pause between rounds, and the interval for checking whether this node is the controller.
@@ -85,9 +83,9 @@ async fn reconcile(link: &Link) {
             .is_some_and(|(it, _)| it.failure.is_some());
         match &result.failure {
             Some(problem) if !failed_before => {
-                tracing::warn!(target: LOG_TARGET, link = link.definition.name, problem, "link failed")
+                tracing::warn!(link = link.definition.name, problem, "link failed")
             }
-            None if failed_before => tracing::info!(target: LOG_TARGET, link = link.definition.name, "link recovered"),
+            None if failed_before => tracing::info!(link = link.definition.name, "link recovered"),
             _ => {}
         }
         if result.failure.is_some() {

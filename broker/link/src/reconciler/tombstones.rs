@@ -20,8 +20,6 @@ use crate::links::Link;
 use crate::report::Comparison;
 use crate::topic_settings;
 
-const LOG_TARGET: &str = "link::steward::tombstones";
-
 /// A lower bound on the assumed tombstone retention. Without it, every restart could trigger the warning.
 const MIN_TOMBSTONE_RETENTION_MS: i64 = 600_000;
 /// How often the checkpoint is renewed per retention period.
@@ -233,7 +231,7 @@ impl TombstoneLossDetector {
                 }
             };
             if let Err(problem) = local.alter_configs(&Resource::topic(name), &[change], false).await {
-                tracing::warn!(target: LOG_TARGET, topic = name, %problem, "cannot update {}; retrying", topic_settings::CAUGHT_UP);
+                tracing::warn!(topic = name, %problem, "cannot update {}; retrying", topic_settings::CAUGHT_UP);
             }
         }
     }

@@ -5,7 +5,7 @@ use node::metadata::features::level_of_setting;
 use node::metadata::image::Overrides;
 use weir_settings::settings::checked_property;
 use weir_settings::topic::{Effective, TopicKind};
-use weir_settings::{Origin, Settings, Value, check_tiering, properties, says_tiered};
+use weir_settings::{Origin, Settings, Value, check_tiering, is_tiered_config, properties};
 
 use crate::{Definition, Report, status, topic_settings};
 
@@ -180,7 +180,7 @@ fn clamp_local_retention(
         overrides.remove(name);
         overrides.extend(value.clone().map(|value| (name.clone(), value)));
     }
-    if changes.is_empty() || !says_tiered(current) || check_tiering(broker, topic, &overrides, current).is_ok() {
+    if changes.is_empty() || !is_tiered_config(current) || check_tiering(broker, topic, &overrides, current).is_ok() {
         return fitted;
     }
     let values = Effective {

@@ -80,8 +80,8 @@ impl Caller {
 
 impl IncomingConnection {
     /// The caller's identity without a login, or `None` if the listener requires SASL.
-    pub fn as_it_comes(&self) -> Option<Caller> {
-        (!self.asks_for_login()).then(|| Caller {
+    pub fn implicit_caller(&self) -> Option<Caller> {
+        (!self.requires_login()).then(|| Caller {
             info: self.info().clone(),
             credentials: self.certificate.is_some().then(|| self.verified(None, None)),
         })
@@ -112,7 +112,6 @@ impl IncomingConnection {
     }
 
     /// Authenticates with an HTTP `Authorization` header, which has a [`Credential`] or a Kerberos token.
-    #[doc(hidden)]
     pub async fn log_in_with_header(&self, value: &[u8]) -> Option<Caller> {
         let Some(token) = value.strip_prefix(b"Negotiate ") else {
             return self.log_in(Credential::of_header(value)?).await;
@@ -130,7 +129,7 @@ impl IncomingConnection {
         check: impl FnOnce(&Server) -> Result<Login, Refusal> + Send + 'static,
     ) -> Option<Caller> {
         let Some(logins) = self.authenticator.sasl_state().map(|logins| logins.load_full()) else {
-            return self.as_it_comes();
+            return self.implicit_caller();
         };
         let (pre_auth, original) = (self.pre_auth(), self.info());
         let check = move || -> Result<_, Refusal> {
@@ -167,7 +166,7 @@ fn require_private<T>(verified: Result<T, Refusal>, has_tls: bool, peer: IpAddr)
     match has_tls || peer.to_canonical().is_loopback() {
         true => verified,
         false => Err(Refusal {
-            told: String::new(),
+            client_message: String::new(),
             reason: "a Kerberos token over HTTP could be replayed without TLS: use a SASL_SSL listener".to_owned(),
             user: None,
         }),

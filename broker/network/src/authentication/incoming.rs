@@ -129,7 +129,7 @@ impl IncomingConnection {
     }
 
     /// Performs the TLS handshake if the listener has TLS.
-    pub async fn greet(&self, socket: TcpStream) -> Result<Stream, ConnectionRejected> {
+    pub async fn open_stream(&self, socket: TcpStream) -> Result<Stream, ConnectionRejected> {
         match self.authenticator.tls() {
             // Boxed so that the large handshake future does not enlarge plaintext connections.
             Some(tls) => Box::pin(self.tls_handshake(tls, socket)).await,
@@ -138,7 +138,7 @@ impl IncomingConnection {
     }
 
     /// Whether the client sends plaintext to a TLS listener.
-    pub async fn comes_unencrypted(&self, socket: &TcpStream) -> bool {
+    pub async fn sends_plaintext(&self, socket: &TcpStream) -> bool {
         let mut first = [0];
         self.authenticator.tls().is_some()
             && matches!(socket.peek(&mut first).await, Ok(1))
@@ -213,7 +213,7 @@ impl IncomingConnection {
     }
 
     fn explain_tls_error(&self, first: &[u8], error: &io::Error) -> String {
-        let protocol = if self.asks_for_login() { "SASL_SSL" } else { "SSL" };
+        let protocol = if self.requires_login() { "SASL_SSL" } else { "SSL" };
         match Foreign::of(first) {
             _ if first[0] == TLS_HANDSHAKE_BYTE => tls::explain(error),
             Some(foreign @ Foreign::Proxy(_)) => foreign.at_kafka_port(),
@@ -224,17 +224,17 @@ impl IncomingConnection {
     }
 
     /// Whether the listener has SASL.
-    pub fn asks_for_login(&self) -> bool {
+    pub fn requires_login(&self) -> bool {
         self.authenticator.sasl_state().is_some()
     }
 
     /// `sasl.server.max.receive.size`.
-    pub fn most_login_bytes(&self) -> usize {
+    pub fn max_login_bytes(&self) -> usize {
         self.pre_auth().config.max_frame_bytes
     }
 
     /// Reserves memory for a large frame before authentication. Dropping the permit releases it.
-    pub async fn room_for(&self, size: usize) -> FairPermit {
+    pub async fn reserve_frame(&self, size: usize) -> FairPermit {
         self.pre_auth().reserve_frame(self.info.peer, size).await
     }
 

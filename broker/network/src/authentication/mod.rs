@@ -31,12 +31,6 @@ pub use incoming::{ConnectionRejected, IncomingConnection};
 pub use pre_auth_limits::{Port, PreAuthLimits};
 pub use session::Session;
 
-// Aliases that keep the released API compatible.
-pub use self::{
-    Authenticator as Entrance, AuthenticatorError as EntranceError, Caller as Visitor,
-    ConnectionRejected as TurnedAway, IncomingConnection as Guest, PreAuthLimits as Hall, reload as renew,
-};
-
 /// The setting that limits the lifetime of a SASL session.
 const MAX_REAUTH_PROPERTY: &str = "connections.max.reauth.ms";
 
@@ -125,9 +119,9 @@ impl Authenticator {
     }
 
     /// Whether the listener requires SASL but has no credentials that a client could log in with.
-    pub fn admits_nobody(&self) -> bool {
+    pub fn lacks_credentials(&self) -> bool {
         self.sasl_state()
-            .is_some_and(|logins| !logins.load().sasl.admits_anybody())
+            .is_some_and(|logins| !logins.load().sasl.can_authenticate())
     }
 
     fn tls(&self) -> Option<&tls::Server> {

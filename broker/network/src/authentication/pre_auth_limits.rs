@@ -19,8 +19,6 @@ use super::unauthenticated::{PreAuthSlot, PreAuthTable};
 use crate::audit::Audit;
 use crate::connection::ConnectionInfo;
 
-const LOG_TARGET: &str = "broker::entrance::hall";
-
 /// Memory for large frames of unauthenticated connections: (total, per network).
 const LARGE_FRAME_MEMORY_LIMITS: (u32, u32) = (16 << 20, 2 << 20);
 /// The admin listener has separate slots, so a flood on client listeners cannot fail a health probe.
@@ -140,7 +138,7 @@ impl PreAuthLimits {
         let done = self.run_blocking(incoming, work);
         done.await.unwrap_or_else(|error| {
             Err(Refusal {
-                told: "Authentication failed: see the broker's log".to_owned(),
+                client_message: "Authentication failed: see the broker's log".to_owned(),
                 reason: error.to_string(),
                 user: None,
             })
@@ -158,7 +156,7 @@ impl PreAuthLimits {
         self.audit.login_refused(info, user, reason);
         if let Some(repeated) = self.rate_limit_log(info, "login") {
             let (peer, listener) = (info.peer, &*info.listener);
-            tracing::warn!(target: LOG_TARGET, %peer, listener, user, reason, repeated, "login refused");
+            tracing::warn!(%peer, listener, user, reason, repeated, "login refused");
         }
         tokio::time::sleep(self.config.failure_delay).await;
     }
@@ -175,20 +173,20 @@ impl PreAuthLimits {
         let reason = "the client closed the connection during the TLS handshake";
         if let Some(repeated) = self.rate_limit_log(info, reason) {
             let (peer, listener) = (info.peer, &*info.listener);
-            tracing::info!(target: LOG_TARGET, %peer, listener, reason, repeated, "connection closed");
+            tracing::info!(%peer, listener, reason, repeated, "connection closed");
         }
     }
 
     pub(super) fn log_close(&self, info: &ConnectionInfo, reason: &str) {
         if let Some(repeated) = self.rate_limit_log(info, reason) {
             let (peer, listener) = (info.peer, &*info.listener);
-            tracing::warn!(target: LOG_TARGET, %peer, listener, reason, repeated, "connection closed");
+            tracing::warn!(%peer, listener, reason, repeated, "connection closed");
         }
     }
 
     fn rate_limit_log(&self, info: &ConnectionInfo, reason: &str) -> Option<Option<u64>> {
         let address = info.peer.ip().to_canonical();
-        self.log_limiter.lock().say(address, reason, Instant::now())
+        self.log_limiter.lock().allow(address, reason, Instant::now())
     }
 }
 

@@ -17,11 +17,6 @@ use weir_metrics::{Collector, Kind, TextWriter};
 use super::{Authenticator, AuthenticatorError, SaslState};
 use crate::peers::PEER_LISTENER;
 
-// Alias that keeps the released API compatible.
-pub use self::Authenticators as Entrances;
-
-const LOG_TARGET: &str = "broker::entrance::renew";
-
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The authenticators of all listeners.
@@ -125,7 +120,7 @@ impl ReloadState {
         security.inspect(|security| security.is_disabled.store(self.is_initial, Relaxed));
         let read_error = match self.authenticator.tls().map(|tls| tls.reload()) {
             Some(Ok(true)) => {
-                tracing::info!(target: LOG_TARGET, listener = &*name, "reloaded certificates and keys");
+                tracing::info!(listener = &*name, "reloaded certificates and keys");
                 None
             }
             Some(Err(error)) => Some(AuthenticatorError::new(&name, error)),
@@ -135,10 +130,9 @@ impl ReloadState {
         if let Some(problem) = problem.as_ref().filter(|_| problem != self.last_error) {
             match self.is_initial {
                 true => tracing::error!(
-                    target: LOG_TARGET,
                     "{problem}; the listener rejects all connections until this is fixed or reverted with `weir config set --unset`"
                 ),
-                false => tracing::error!(target: LOG_TARGET, "{problem}; the previous configuration stays in effect"),
+                false => tracing::error!("{problem}; the previous configuration stays in effect"),
             }
         }
         self.last_error = problem;
@@ -167,7 +161,7 @@ impl ReloadState {
             self.restart_key_refresh();
         }
         self.properties = listener.security.clone();
-        tracing::info!(target: LOG_TARGET, listener = listener.name, "applied the listener's new settings");
+        tracing::info!(listener = listener.name, "applied the listener's new settings");
         Ok(())
     }
 

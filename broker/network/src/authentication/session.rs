@@ -72,7 +72,7 @@ pub struct SaslStep {
 impl Session {
     /// Creates a session if the listener has SASL.
     pub fn of(incoming: &IncomingConnection) -> Option<Arc<Self>> {
-        incoming.asks_for_login().then(|| {
+        incoming.requires_login().then(|| {
             Arc::new(Session {
                 incoming: incoming.clone(),
                 state: Mutex::new(State {
@@ -237,7 +237,7 @@ impl Session {
             Ok(body) => body.auth_bytes,
             Err(error) => return error.into(),
         };
-        if token.len() > self.incoming.most_login_bytes() {
+        if token.len() > self.incoming.max_login_bytes() {
             return Outcome::Close("a SASL message is larger than sasl.server.max.receive.size".into());
         }
         let (session, header) = (self.clone(), request.header.clone());
@@ -281,7 +281,7 @@ impl Session {
         if let Err(refusal) = &stepped {
             self.fail(refusal).await;
         }
-        stepped.map_err(|refusal| refusal.told)
+        stepped.map_err(|refusal| refusal.client_message)
     }
 
     /// Completes a login and returns the session lifetime. Fails if re-authentication changed the identity.
@@ -336,8 +336,12 @@ fn add_own_credential(login: &mut Login, request: &Request) {
 }
 
 fn refusal(reason: String, user: Option<String>) -> Refusal {
-    let told = format!("Authentication failed: {reason}");
-    Refusal { told, reason, user }
+    let client_message = format!("Authentication failed: {reason}");
+    Refusal {
+        client_message,
+        reason,
+        user,
+    }
 }
 
 fn illegal_sasl_state(header: &RequestHeader) -> Outcome {

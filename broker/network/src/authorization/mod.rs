@@ -65,7 +65,6 @@ impl Access {
 
     /// The same ACLs, for requests that have passed [`Self::is_stale_for`]. If the node becomes stale during such a
     /// request, it is not denied, because its client would treat that as final.
-    #[doc(hidden)]
     pub fn for_admitted_requests(&self) -> Self {
         Access {
             loaded: self.loaded.clone(),
@@ -128,7 +127,6 @@ impl Access {
 
     /// Whether a stored principal and address may read a topic. With an authorizer, values that cannot be parsed are
     /// denied. The caller checks for stale metadata.
-    #[doc(hidden)]
     pub fn may_read_as(&self, principal: &str, host: &str, topic: &str) -> bool {
         let Some(loaded) = &self.loaded else {
             return true;

@@ -41,7 +41,7 @@ use crate::quotas::ByteThrottle;
 use crate::traces::Traces;
 use timer::tick_interval;
 
-pub use mute::Muting;
+pub use mute::MuteRequest;
 
 /// State shared by all connections.
 pub struct Shared<S> {
@@ -117,7 +117,7 @@ pub enum Ended {
     Refused(String),
     /// Authentication failed. The reason has been logged.
     #[error("the client did not authenticate")]
-    NotLetIn,
+    AuthenticationFailed,
     /// The client uses another protocol. Pass the result of [`Connection::hand_over`] to this handler.
     #[error("the client uses another protocol")]
     Elsewhere(Arc<dyn ProtocolHandler>),
@@ -414,7 +414,7 @@ impl<S: Service> Connection<S> {
             return Some(Ended::Refused(reason));
         }
         if self.pending.is_empty() && self.session.as_ref().is_some_and(|session| session.has_failed()) {
-            return Some(Ended::NotLetIn);
+            return Some(Ended::AuthenticationFailed);
         }
         // The client is gone, so do not wait for pending responses.
         if self.eof {

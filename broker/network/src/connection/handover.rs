@@ -22,9 +22,6 @@ use super::stream::Stream;
 use crate::authentication::IncomingConnection;
 use crate::quotas::{ByteThrottle, Quotas};
 
-// Aliases that keep the released API compatible.
-pub use self::{ProtocolHandler as Door, ProtocolHandlers as Doors};
-
 /// Serves connections of another protocol.
 pub trait ProtocolHandler: Send + Sync + 'static {
     /// Serves a connection until it closes or `control` stops it.
@@ -132,7 +129,7 @@ impl AsyncRead for HandedOver {
         let received = buffer.filled().len() - before;
         if received > 0 {
             self.bytes_in.increment(received as u64);
-            self.toll.came(received);
+            self.toll.record_received(received);
         }
         polled
     }
@@ -143,7 +140,7 @@ impl AsyncWrite for HandedOver {
         let polled = Pin::new(&mut self.stream).poll_write(cx, bytes);
         if let Poll::Ready(Ok(written)) = polled {
             self.bytes_out.increment(written as u64);
-            self.toll.went(written);
+            self.toll.record_sent(written);
         }
         self.with_timeout(polled, cx)
     }

@@ -32,7 +32,7 @@ pub const OVERDRAFT: (u32, usize) = (30, 8 * 1024 * 1024);
 
 /// While response memory is exhausted, a client with at least this many unsent bytes must read as many within each
 /// [`CONTENDED`] timeout.
-pub const LEAST_READ: u64 = 64 * 1024;
+pub const MIN_READ_BYTES: u64 = 64 * 1024;
 
 /// Connection limits. The defaults match those of the named settings.
 #[derive(Debug, Clone)]

@@ -25,14 +25,11 @@ mod sequence;
 pub mod service;
 pub mod stream;
 
-pub use driver::{Connection, Control, Muting, Order, Shared};
+pub use driver::{Connection, Control, MuteRequest, Order, Shared};
 pub use limits::Limits;
 pub use misdirected::MisdirectedRequests;
 pub use sequence::Sequence;
 pub use service::{ClientSoftware, ConnectionInfo, Outcome, Request, Service};
-
-// Alias that keeps the released API compatible.
-pub use self::MisdirectedRequests as Astray;
 
 /// Bounds the per-partition state of one connection.
 const MAX_TRACKED_PARTITIONS: usize = 10_000;

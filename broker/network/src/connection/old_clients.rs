@@ -13,8 +13,6 @@ use weir_wire::{HeaderError, RequestHeader};
 
 use super::ConnectionInfo;
 
-const LOG_TARGET: &str = "broker::connection::old_clients";
-
 /// Reports the client if its header was rejected for a removed version. `rest` follows the correlation id.
 pub(super) fn check_rejected(clients: &OldClients, info: &ConnectionInfo, error: &HeaderError, mut rest: Bytes) {
     let HeaderError::UnsupportedVersion { api, version, min, .. } = *error else {
@@ -27,7 +25,7 @@ pub(super) fn check_rejected(clients: &OldClients, info: &ConnectionInfo, error:
     let client_id = client_id.as_deref().unwrap_or_default();
     if let Some(client_id) = clients.rejected.record(client_id, api, version, Instant::now()) {
         tracing::warn!(
-            target: LOG_TARGET, client_id, api, version, min_version = min, peer = %info.peer,
+            client_id, api, version, min_version = min, peer = %info.peer,
             "old client rejected: upgrade it, or set its protocol version to Kafka 2.1 or later"
         );
     }
@@ -49,7 +47,7 @@ pub(super) fn check_served(clients: &OldClients, info: &ConnectionInfo, header: 
     let client_id = header.client_id.as_deref().unwrap_or_default();
     if let Some(client_id) = clients.served.record(client_id, api, version, Instant::now()) {
         tracing::info!(
-            target: LOG_TARGET, client_id, api, version, peer = %info.peer,
+            client_id, api, version, peer = %info.peer,
             "old client suspected: this version is typical of Java clients {releases}, which {limitation}"
         );
     }

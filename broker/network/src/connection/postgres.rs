@@ -5,8 +5,6 @@
 
 /// Maximum message size before authentication, as in PostgreSQL.
 pub const MAX_BYTES: usize = 10_000;
-// Alias that keeps the released API compatible.
-pub use MAX_BYTES as MOST_BYTES;
 
 /// A PostgreSQL client's first message.
 #[derive(Debug, PartialEq, Eq)]

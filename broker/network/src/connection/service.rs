@@ -11,7 +11,7 @@ use kafka_protocol::protocol::{Encodable, Request as CodecRequest};
 use security::Identity;
 use weir_wire::{DecodeError, EncodeError, RequestHeader, Response};
 
-use super::{MisdirectedRequests, Muting, Sequence};
+use super::{MisdirectedRequests, MuteRequest, Sequence};
 
 /// Handles Kafka requests.
 pub trait Service: Send + Sync + 'static {
@@ -23,7 +23,7 @@ pub trait Service: Send + Sync + 'static {
     fn drain(&self) {}
 
     /// Called under memory pressure: long polls with large requests should respond now.
-    fn press(&self) {}
+    fn on_memory_pressure(&self) {}
 }
 
 /// A Kafka request with its header decoded.
@@ -142,7 +142,7 @@ pub struct ConnectionInfo {
     /// The partitions for which the client was redirected to another broker.
     pub astray: MisdirectedRequests,
     /// The pending quota throttle.
-    pub muting: Muting,
+    pub mute_request: MuteRequest,
 }
 
 impl ConnectionInfo {
@@ -156,7 +156,7 @@ impl ConnectionInfo {
             software: OnceLock::new(),
             sequence: Sequence::default(),
             astray: MisdirectedRequests::default(),
-            muting: Muting::default(),
+            mute_request: MuteRequest::default(),
         }
     }
 

@@ -50,7 +50,7 @@ impl Service for MockService {
             Some(b'S') => Outcome::Silent,
             // Mutes for a second.
             Some(b'M') => {
-                request.connection.muting.ask(Duration::from_secs(1));
+                request.connection.mute_request.mute(Duration::from_secs(1));
                 Response::from_parts(&header, vec![echo]).into()
             }
             Some(b'C') => Outcome::Close("as told".into()),
@@ -107,7 +107,7 @@ impl Service for MockService {
         }
     }
 
-    fn press(&self) {
+    fn on_memory_pressure(&self) {
         self.pressure_signals.fetch_add(1, SeqCst);
     }
 

@@ -43,8 +43,6 @@ use super::{ForwardedRequests, client_forwarding, dial, file_transfer, listen, p
 
 pub(super) use roles::DeclaredSettings;
 
-const LOG_TARGET: &str = "broker::peers::cluster";
-
 const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 /// Maximum concurrent requests forwarded to the controller.
 const MAX_FORWARDED_REQUESTS: usize = 24;
@@ -233,7 +231,7 @@ impl Cluster {
                     match spawn(format!("weir-to-{id}"), move || dial::run(&cluster, &node, id)) {
                         Ok(()) => _ = dialled.insert(id),
                         Err(error) => {
-                            tracing::warn!(target: LOG_TARGET, %error, "cannot start a thread for a peer connection")
+                            tracing::warn!(%error, "cannot start a thread for a peer connection")
                         }
                     }
                 }
@@ -296,9 +294,9 @@ impl Cluster {
     }
 
     pub(super) fn log_rejected(&self, from: &str, error: &std::io::Error) {
-        let may_log = |node: Arc<Node>| node.may_say(&format!("a node at {from}"), error);
+        let may_log = |node: Arc<Node>| node.allow_log(&format!("a node at {from}"), error);
         if let Some(repeated) = self.node().map_or(Some(None), may_log) {
-            tracing::warn!(target: LOG_TARGET, from, %error, repeated, "rejected a connection to the peer port");
+            tracing::warn!(from, %error, repeated, "rejected a connection to the peer port");
         }
     }
 

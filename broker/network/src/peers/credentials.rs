@@ -110,7 +110,7 @@ impl PeerAuth {
         let (socket, session) = wire.into_parts();
         socket.set_nonblocking(true)?;
         let socket = tokio::net::TcpStream::from_std(socket)?;
-        let (session, config) = match (session, self.tls.as_ref().and_then(|tls| tls.dialling())) {
+        let (session, config) = match (session, self.tls.as_ref().and_then(|tls| tls.outgoing())) {
             (None, _) => return Ok(Stream::Plain(socket)),
             (Some(Connection::Client(session)), Some(config)) => (session, config),
             _ => unreachable!("an outgoing connection has a client session"),
@@ -145,7 +145,7 @@ impl PeerAuth {
                 .map(|()| wire)
         };
         let mut wire = new_wire()?;
-        let Some(config) = self.tls.as_ref().and_then(|tls| tls.dialling()) else {
+        let Some(config) = self.tls.as_ref().and_then(|tls| tls.outgoing()) else {
             return Ok(wire);
         };
         let (name, protocols) = (tls::server_name(&address.host)?, vec![ALPN.to_vec()]);

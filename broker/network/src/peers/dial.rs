@@ -20,8 +20,6 @@ use super::socket::PeerSocket;
 use super::stalls::{self, KEEPALIVE_INTERVAL};
 use sender::PeerSender;
 
-const LOG_TARGET: &str = "broker::peers::dial";
-
 const RECONNECT_BACKOFF: Duration = Duration::from_millis(300);
 /// Used right after a connection breaks, to find out quickly whether the peer has exited.
 const FAST_RETRY_BACKOFF: Duration = Duration::from_millis(10);
@@ -74,11 +72,11 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
                 let outbox = node.connect_peer(peer);
                 let ended = match relay {
                     None => {
-                        tracing::info!(target: LOG_TARGET, peer, %address, tls = stream.plaintext_socket().is_none(), "connected to another node");
+                        tracing::info!(peer, %address, tls = stream.plaintext_socket().is_none(), "connected to another node");
                         send(cluster, stream, &outbox, peer)
                     }
                     Some(through) => {
-                        tracing::warn!(target: LOG_TARGET, peer, %address, through, "no direct link to another node: relaying through \
+                        tracing::warn!(peer, %address, through, "no direct link to another node: relaying through \
                             a third node");
                         let ended = send_relayed(cluster, stream, &outbox, through, peer);
                         relay = node.peers().relay_to(peer);
@@ -91,7 +89,7 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
                     let reason = ended
                         .err()
                         .map_or_else(|| "closed by the peer".to_owned(), |error| error.to_string());
-                    tracing::warn!(target: LOG_TARGET, peer, reason, "lost the connection to another node");
+                    tracing::warn!(peer, reason, "lost the connection to another node");
                 }
                 // Reconnect at once to see if the peer exited, but back off after two short-lived connections.
                 let is_brief = started.elapsed() < RECONNECT_BACKOFF;
@@ -106,7 +104,7 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
             }
             // The relay may have failed, so this says nothing about the peer.
             Err(error) if relay.is_some() => {
-                tracing::debug!(target: LOG_TARGET, peer, through = relay, %error, "cannot relay through a node");
+                tracing::debug!(peer, through = relay, %error, "cannot relay through a node");
                 relay = None;
                 cluster.sleep_unless_stopping(RECONNECT_BACKOFF);
                 continue;
@@ -114,9 +112,12 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused && last_seen.is_some() => {
                 let incarnation = last_seen.take().expect("checked by the guard");
                 match cluster.has_announced_stop(peer, incarnation) {
-                    true => tracing::info!(target: LOG_TARGET, peer, "another node shut down"),
+                    true => tracing::info!(peer, "another node shut down"),
                     false => {
-                        tracing::warn!(target: LOG_TARGET, peer, "another node is gone: its partitions elect new leaders; check its log and restart it")
+                        tracing::warn!(
+                            peer,
+                            "another node is gone: its partitions elect new leaders; check its log and restart it"
+                        )
                     }
                 }
                 cluster.record_exit(node, peer, incarnation);
@@ -130,16 +131,16 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
             }
             Err(error) => {
                 if let Some(error) = dial_failure_warning(&error, down_since.elapsed())
-                    && let Some(repeated) = node.may_say(&format!("connecting to node {peer}"), &error)
+                    && let Some(repeated) = node.allow_log(&format!("connecting to node {peer}"), &error)
                 {
-                    tracing::warn!(target: LOG_TARGET, peer, %address, %error, repeated, "cannot connect to another node");
+                    tracing::warn!(peer, %address, %error, repeated, "cannot connect to another node");
                 }
             }
         }
         // Try a relay only if some node can still reach the peer.
         let mut relays = cluster.direct_peers(node);
         relays.retain(|id| *id != peer);
-        if !relays.is_empty() && node.is_known_to_run(peer) {
+        if !relays.is_empty() && node.is_known_alive(peer) {
             relay = Some(relays[relay_attempts % relays.len()]);
             relay_attempts += 1;
         } else {
@@ -217,7 +218,7 @@ fn send(cluster: &Cluster, stream: PeerSocket, outbox: &Outbox, peer: i32) -> io
     #[cfg(all(target_os = "linux", not(weir_portable)))]
     rustix::net::sockopt::set_tcp_user_timeout(stream.socket(), TCP_USER_TIMEOUT_MS)?;
     let sender = Arc::new(PeerSender::new(stream));
-    outbox.set_courier(sender.clone());
+    outbox.set_inline_sender(sender.clone());
     let connected = Instant::now();
     let mut checked = connected;
     while !cluster.is_stopping() && outbox.wait(Duration::from_millis(500)) {

@@ -24,8 +24,6 @@ use super::handshake::Purpose;
 use super::socket::PeerSocket;
 use rate::{Side, TransferLimiter};
 
-const LOG_TARGET: &str = "broker::peers::files";
-
 /// Concurrent unthrottled transfers per node, in each direction.
 const MAX_TRANSFERS: usize = 2;
 /// One entry per download thread. Throttled transfers (which may take days) and the essential metadata log each get a
@@ -110,8 +108,8 @@ pub(super) fn run_installer(cluster: &Arc<Cluster>, node: &Arc<Node>, class: Tra
             continue;
         };
         let is_served = download_and_install(cluster, node, group, leader).unwrap_or_else(|error| {
-            if let Some(repeated) = node.may_say("taking over a replica", &error) {
-                tracing::warn!(target: LOG_TARGET, ?group, leader, %error, repeated, "retrying the transfer of a replica's files");
+            if let Some(repeated) = node.allow_log("taking over a replica", &error) {
+                tracing::warn!(?group, leader, %error, repeated, "retrying the transfer of a replica's files");
             }
             false
         });
@@ -221,7 +219,7 @@ impl Source for LeaderSource<'_> {
         Ok(len)
     }
 
-    fn doubt(&mut self, segment: usize) {
+    fn report_suspect(&mut self, segment: usize) {
         // If this fails, the next transfer attempt reports it again.
         _ = self.send_request(segment, SegmentRequest::Doubt);
     }
@@ -257,7 +255,7 @@ pub(super) fn serve_file_requests(cluster: &Cluster, stream: &mut PeerSocket, gr
                 cluster.node().inspect(|node| node.note_transfer_activity());
                 send_range(stream, segment_slice(&offer, segment, position, len)?)?;
             }
-            (segment, SegmentRequest::Doubt) => offer.doubt(segment),
+            (segment, SegmentRequest::Doubt) => offer.report_suspect(segment),
         }
     }
 }

@@ -25,8 +25,6 @@ use super::stalls::{MAX_HEALTHY_SILENCE, STALL_TIMEOUT};
 use buffer_pool::BufferPool;
 use unauthenticated::{HandshakeSlot, PendingHandshakes};
 
-const LOG_TARGET: &str = "broker::peers::listen";
-
 /// A peer counts as alive for this long after its last frame. Peers send a keepalive every second.
 const LIVENESS_TIMEOUT: Duration = Duration::from_secs(3);
 const READ_BUFFER_BYTES: usize = 64 << 10;
@@ -91,11 +89,11 @@ pub(super) fn run(cluster: &Arc<Cluster>, listener: &TcpListener) {
         let cluster = cluster.clone();
         let serve = move || {
             if let Err(error) = serve_connection(&cluster, stream, slot) {
-                tracing::debug!(target: LOG_TARGET, %error, "peer connection closed");
+                tracing::debug!(%error, "peer connection closed");
             }
         };
         if let Err(error) = Builder::new().name("weir-peer".to_owned()).spawn(serve) {
-            tracing::warn!(target: LOG_TARGET, %error, "cannot start a thread for a peer connection");
+            tracing::warn!(%error, "cannot start a thread for a peer connection");
         }
     }
 }
@@ -179,7 +177,7 @@ fn serve_connection(cluster: &Arc<Cluster>, socket: TcpStream, slot: HandshakeSl
         cluster.record_stall(peer.node_id, last_seen);
     } else if is_newest {
         // The peer may have exited: make the outgoing stream check immediately.
-        node.doubt_peer(peer.node_id);
+        node.suspect_peer(peer.node_id);
     }
     ended
 }

@@ -59,12 +59,12 @@ struct Connection {
 
 impl Cluster {
     /// Sends a request and returns the response, both without size prefix. The request may be delivered twice.
-    pub async fn ask_broker(self: &Arc<Self>, node_id: i32, lane: Lane, request: &[u8]) -> io::Result<Bytes> {
+    pub async fn call_broker(self: &Arc<Self>, node_id: i32, lane: Lane, request: &[u8]) -> io::Result<Bytes> {
         self.call_pooled(node_id, Protocol::Kafka(lane), request).await
     }
 
     /// Sends a request to another node's view handler. It may arrive twice. The caller sets the timeout.
-    pub async fn ask_views(self: &Arc<Self>, node: i32, request: &[u8]) -> io::Result<Bytes> {
+    pub async fn call_views(self: &Arc<Self>, node: i32, request: &[u8]) -> io::Result<Bytes> {
         self.call_pooled(node, Protocol::Views, request).await
     }
 

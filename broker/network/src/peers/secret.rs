@@ -12,8 +12,6 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use weir_config::ClusterConfig;
 
-const LOG_TARGET: &str = "broker::peers::secret";
-
 /// The default secret file in the data directory.
 const FILE: &str = "cluster.secret";
 /// File name suffix of the second secret during a rotation.
@@ -79,7 +77,7 @@ fn read_with_rotation_secret(path: &Path) -> Result<Secrets, SecretError> {
         accepted => Some(accepted?),
     };
     if accepted.is_some() {
-        tracing::info!(target: LOG_TARGET, file = %second.display(), "accepting a second cluster secret; remove it after the rotation");
+        tracing::info!(file = %second.display(), "accepting a second cluster secret; remove it after the rotation");
     }
     Ok(Secrets { current, accepted })
 }

@@ -38,7 +38,6 @@ impl Cluster {
     }
 
     /// Whether a connection to `peer` that was opened at `connected` must be replaced.
-    #[doc(hidden)]
     pub fn has_stalled_since(&self, peer: i32, connected: Instant) -> bool {
         self.stalls.0.borrow().get(&peer).is_some_and(|at| connected < *at)
     }

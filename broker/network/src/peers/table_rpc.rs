@@ -28,8 +28,6 @@ use tokio::time::{sleep, timeout};
 use super::rpc::{MAX_FRAME_BYTES, accept, check_length, read_frame};
 use super::{Cluster, Session};
 
-const LOG_TARGET: &str = "broker::peers::between_tables";
-
 /// The first byte of a table RPC connection.
 pub(super) const MAGIC: u8 = 0xF1;
 /// Limits outgoing requests per peer, and incoming requests in total.
@@ -97,14 +95,14 @@ impl TableRpc {
         self.runtime.spawn(async move {
             let served = async { serve_requests(accept(socket, session).await?, tables, permits).await };
             if let Err(error) = served.await {
-                tracing::debug!(target: LOG_TARGET, %error, "table RPC connection closed");
+                tracing::debug!(%error, "table RPC connection closed");
             }
         });
     }
 }
 
 impl Network for TableRpc {
-    fn ask(&self, node: i32, request: Bytes) -> Task<Result<Bytes, RpcError>> {
+    fn request(&self, node: i32, request: Bytes) -> Task<Result<Bytes, RpcError>> {
         let mut queues = self.queues.lock();
         let queue = queues.entry(node).or_insert_with(|| {
             let (queue, queued) = mpsc::channel(MAX_IN_FLIGHT as usize);
@@ -112,7 +110,7 @@ impl Network for TableRpc {
             queue
         });
         let (reply, response) = oneshot::channel();
-        let queued = queue.try_send((request, reply)).map_err(|_| RpcError::NotAsked);
+        let queued = queue.try_send((request, reply)).map_err(|_| RpcError::NotDelivered);
         Box::pin(async move {
             queued?;
             response.await.unwrap_or(Err(RpcError::NotAnswered))
@@ -175,12 +173,12 @@ async fn run_client(cluster: Arc<Cluster>, node: i32, mut queued: mpsc::Receiver
             },
             Err(error) => {
                 let waiting = std::iter::from_fn(|| queued.try_recv().ok()).chain([first]);
-                waiting.for_each(|(_, reply)| _ = reply.send(Err(RpcError::NotAsked)));
+                waiting.for_each(|(_, reply)| _ = reply.send(Err(RpcError::NotDelivered)));
                 Err(error)
             }
         };
         if let Err(error) = ended {
-            tracing::debug!(target: LOG_TARGET, node, %error, "cannot send a table RPC to another node");
+            tracing::debug!(node, %error, "cannot send a table RPC to another node");
         }
     }
 }
@@ -198,7 +196,7 @@ async fn send_requests(
         let (mut next, mut id) = (Some(first), 0);
         while let Some((request, reply)) = next {
             if reply.is_closed() || in_flight.lock().len() >= MAX_IN_FLIGHT as usize {
-                _ = reply.send(Err(RpcError::NotAsked));
+                _ = reply.send(Err(RpcError::NotDelivered));
             } else {
                 id += 1;
                 in_flight.lock().insert(id, reply);

@@ -46,14 +46,14 @@ impl Client {
     }
 
     /// Charges `amount` only if the quota allows it.
-    pub fn ask(&self, kind: Kind, amount: f64) -> Verdict {
+    pub fn try_charge(&self, kind: Kind, amount: f64) -> Verdict {
         let Some(account) = self.accounts[kind as usize] else {
             return Verdict {
                 is_granted: true,
                 pause_ms: 0,
             };
         };
-        let verdict = self.quotas.ledger.ask(account, amount, self.quotas.now_ms());
+        let verdict = self.quotas.ledger.try_charge(account, amount, self.quotas.now_ms());
         self.quotas.record_throttle(kind, verdict.pause_ms, self);
         verdict
     }
@@ -64,7 +64,7 @@ impl Client {
     }
 
     /// The maximum bytes that the quota allows in one fetch; at least 1.
-    pub fn most_read(&self) -> u64 {
+    pub fn max_fetch_bytes(&self) -> u64 {
         let burst = |account| self.quotas.ledger.burst(account) as u64;
         self.accounts[Kind::Consume as usize].map_or(u64::MAX, burst).max(1)
     }

@@ -25,11 +25,6 @@ use weir_metrics::{Collector, Kind as Family, TextWriter};
 pub use client::Client;
 pub use throttle::ByteThrottle;
 
-// Alias that keeps the released API compatible.
-pub use self::ByteThrottle as Toll;
-
-const LOG_TARGET: &str = "broker::quotas";
-
 /// Per-user rate limit for creating, renewing and expiring delegation tokens.
 const TOKEN_CHANGES_PER_SECOND: f64 = 10.0;
 
@@ -79,7 +74,7 @@ impl Quotas {
     /// Counts a new connection. If its address exceeds its connection rate, returns the delay after which to close it.
     pub fn refuses_connection(&self, address: IpAddr) -> Option<Duration> {
         let account = self.ledger.account(&self.current_rules()?.rules.of_address(address)?);
-        let verdict = self.ledger.ask(account, 1.0, self.now_ms());
+        let verdict = self.ledger.try_charge(account, 1.0, self.now_ms());
         (!verdict.is_granted).then(|| {
             self.record_throttle(Kind::Connection, verdict.pause_ms, &address);
             Duration::from_millis(verdict.pause_ms)
@@ -134,8 +129,8 @@ impl Quotas {
         let throttled = &self.throttled[kind as usize];
         throttled.count.fetch_add(1, Relaxed);
         throttled.millis.fetch_add(pause_ms, Relaxed);
-        if let Some(repeated) = self.node.may_say("a quota", &kind.key()) {
-            tracing::info!(target: LOG_TARGET, quota = kind.key(), %who, pause_ms, repeated, "a client exceeded its quota");
+        if let Some(repeated) = self.node.allow_log("a quota", &kind.key()) {
+            tracing::info!(quota = kind.key(), %who, pause_ms, repeated, "a client exceeded its quota");
         }
     }
 }

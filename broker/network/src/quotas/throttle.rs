@@ -40,7 +40,7 @@ impl ByteThrottle {
     }
 
     /// Records bytes received from the client.
-    pub fn came(&self, bytes: usize) {
+    pub fn record_received(&self, bytes: usize) {
         match &*self.client.load() {
             Some(client) => _ = client.record_usage(Kind::Produce, bytes as f64),
             None => _ = self.uncharged.fetch_add(bytes as u64, Relaxed),
@@ -48,7 +48,7 @@ impl ByteThrottle {
     }
 
     /// Records bytes sent to the client.
-    pub fn went(&self, bytes: usize) {
+    pub fn record_sent(&self, bytes: usize) {
         if let Some(client) = &*self.client.load() {
             client.record_usage(Kind::Consume, bytes as f64);
         }
@@ -64,7 +64,7 @@ impl ByteThrottle {
         let client = self.client.load();
         client
             .as_ref()
-            .is_none_or(|it| it.ask(Kind::Mutation, tables as f64).is_granted)
+            .is_none_or(|it| it.try_charge(Kind::Mutation, tables as f64).is_granted)
     }
 
     /// Call before each request. Waits while `identity` is over its quota, unless the server stops or the quota is

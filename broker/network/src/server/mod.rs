@@ -41,9 +41,6 @@ use connection_rate::ConnectionRate;
 
 pub use workers::Workers;
 
-/// The log target, which operators use to set log levels.
-const LOGGER: &str = "broker::server";
-
 /// Backoff after `accept` fails, such as for lack of descriptors or memory.
 const ACCEPT_BACK_OFF: Duration = Duration::from_millis(100);
 
@@ -130,7 +127,7 @@ impl<S: Service> Server<S> {
             let accepted = accepted.and_then(|stream| Ok((stream.peer_addr()?, stream)));
             match accepted {
                 Ok((peer, stream)) => server.admit(stream, peer, &Authenticator::open(""), session).await,
-                Err(error) => debug!(target: LOGGER, %error, "peer connection closed"),
+                Err(error) => debug!(%error, "peer connection closed"),
             }
         });
     }
@@ -208,13 +205,11 @@ impl<S: Service> Server<S> {
     }
 
     /// The open connections of each named listener that has had one.
-    #[doc(hidden)]
     pub fn connections_by_listener(&self) -> BTreeMap<Arc<str>, usize> {
         self.rate.open_by_listener()
     }
 
     /// The fraction of the worker threads that are waiting for events now.
-    #[doc(hidden)]
     pub fn idle_worker_ratio(&self) -> f64 {
         self.workers.idle_ratio()
     }
@@ -271,8 +266,9 @@ impl<S: Service> Server<S> {
                     network.accept_errors.increment(1);
                     // Do not back off just because a client disconnected before it was accepted.
                     if error.kind() != io::ErrorKind::ConnectionAborted {
-                        if let Some(repeated) = self.log_limiter.lock().say(None, &error.to_string(), Instant::now()) {
-                            warn!(target: LOGGER, %error, repeated, "cannot accept connections, retrying{}", accept_error_hint(&error));
+                        if let Some(repeated) = self.log_limiter.lock().allow(None, &error.to_string(), Instant::now())
+                        {
+                            warn!(%error, repeated, "cannot accept connections, retrying{}", accept_error_hint(&error));
                         }
                         tokio::time::sleep(ACCEPT_BACK_OFF).await;
                     }
@@ -320,11 +316,11 @@ impl<S: Service> Server<S> {
                     self.shared.metrics.network.refused_per_ip.increment(1);
                     self.shared.metrics.limits.reached(Limit::MaxConnectionsPerIp);
                     const PER_IP_LIMIT_MESSAGE: &str = "max.connections.per.ip is reached";
-                    match self.log_limiter.lock().say(ip, PER_IP_LIMIT_MESSAGE, Instant::now()) {
+                    match self.log_limiter.lock().allow(ip, PER_IP_LIMIT_MESSAGE, Instant::now()) {
                         Some(repeated) => {
-                            info!(target: LOGGER, %peer, repeated, "connection closed: {PER_IP_LIMIT_MESSAGE}")
+                            info!(%peer, repeated, "connection closed: {PER_IP_LIMIT_MESSAGE}")
                         }
-                        None => debug!(target: LOGGER, %peer, "connection closed: {PER_IP_LIMIT_MESSAGE}"),
+                        None => debug!(%peer, "connection closed: {PER_IP_LIMIT_MESSAGE}"),
                     }
                     return;
                 }
@@ -333,7 +329,7 @@ impl<S: Service> Server<S> {
         let local = match stream.set_nodelay(true).and_then(|()| stream.local_addr()) {
             Ok(local) => local,
             // The client has already disconnected.
-            Err(error) => return debug!(target: LOGGER, %peer, %error, "connection ended"),
+            Err(error) => return debug!(%peer, %error, "connection ended"),
         };
         let mut info = ConnectionInfo::new(slot.id, peer, local, authenticator.name().clone());
         if authenticator.name().is_empty() {
@@ -345,13 +341,13 @@ impl<S: Service> Server<S> {
         // Move the socket to the worker's reactor.
         let stream = match stream.into_std() {
             Ok(stream) => stream,
-            Err(error) => return debug!(target: LOGGER, %peer, %error, "connection ended"),
+            Err(error) => return debug!(%peer, %error, "connection ended"),
         };
         self.workers.spawn(async move {
             let id = slot.id;
             let stream = match TcpStream::from_std(stream) {
                 Ok(stream) => stream,
-                Err(error) => return warn!(target: LOGGER, id, %peer, %error, "connection closed"),
+                Err(error) => return warn!(id, %peer, %error, "connection closed"),
             };
             let stop = slot.control.stopped();
             let _ = incoming
@@ -412,21 +408,21 @@ impl<S: Service> ConnectionSlot<S> {
                 .await
                 .ok()
                 .map(Into::into),
-            None => incoming.greet(socket).await.ok(),
+            None => incoming.open_stream(socket).await.ok(),
         };
         let Some(stream) = stream else { return };
         let (id, peer, server) = (self.id, incoming.info().peer, &self.server);
         let mut connection = Connection::new(stream, server.shared.clone(), incoming.clone(), self.control.clone());
         match connection.run().await {
             Ended::Elsewhere(handler) => handler.serve(connection.hand_over(), self.control.clone()).await,
-            Ended::Refused(reason) => match server.log_limiter.lock().say(self.ip, &reason, Instant::now()) {
-                Some(repeated) => warn!(target: LOGGER, id, %peer, reason, repeated, "connection closed"),
-                None => debug!(target: LOGGER, id, %peer, reason, "connection closed"),
+            Ended::Refused(reason) => match server.log_limiter.lock().allow(self.ip, &reason, Instant::now()) {
+                Some(repeated) => warn!(id, %peer, reason, repeated, "connection closed"),
+                None => debug!(id, %peer, reason, "connection closed"),
             },
             reason @ (Ended::Idle | Ended::FrameTimeout) => {
-                info!(target: LOGGER, id, %peer, %reason, "connection closed")
+                info!(id, %peer, %reason, "connection closed")
             }
-            reason => debug!(target: LOGGER, id, %peer, %reason, "connection ended"),
+            reason => debug!(id, %peer, %reason, "connection ended"),
         }
     }
 }

@@ -19,8 +19,6 @@ use super::config::{TraceConfig, TraceError, invalid};
 use super::request_timer::Trace;
 use super::{MAX_QUEUED, TraceCounters, encode};
 
-const LOG_TARGET: &str = "broker::traces::export";
-
 /// How long to collect further traces after the first one.
 const BATCH_DELAY: Duration = Duration::from_secs(1);
 const CA_VAR: &str = "OTEL_EXPORTER_OTLP_CERTIFICATE";
@@ -58,10 +56,10 @@ impl Exporter {
             let collector = self.authority();
             match &sent {
                 Ok(()) if fails => {
-                    tracing::info!(target: LOG_TARGET, collector, "the trace collector is reachable again")
+                    tracing::info!(collector, "the trace collector is reachable again")
                 }
                 Err(error) if !fails => {
-                    tracing::warn!(target: LOG_TARGET, collector, %error, "cannot export traces; they are dropped until the collector accepts them")
+                    tracing::warn!(collector, %error, "cannot export traces; they are dropped until the collector accepts them")
                 }
                 _ => {}
             }

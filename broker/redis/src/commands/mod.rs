@@ -16,9 +16,6 @@ use super::{blocking, number, sort};
 pub use command_list::COMMANDS;
 pub(crate) use unsupported::unsupported;
 
-// Aliases kept for API compatibility.
-pub use {Handler as Does, KeyspaceCommand as Whole, ServerHandler as Talk, SessionCommand as Flow};
-
 /// A command handler that reads or writes rows and appends its reply.
 pub type OnRows = fn(&mut dyn Rows, &[Bytes], &mut Replies) -> Result<(), Halt>;
 /// Executes a command that accesses no rows. The handler may be called twice for one command.
@@ -123,7 +120,6 @@ impl Command {
     }
 
     /// Whether the command can keep its thread for seconds: it compiles Lua, lists keys, or processes whole collections.
-    #[doc(hidden)]
     pub fn is_slow(&self) -> bool {
         matches!(
             self.name,

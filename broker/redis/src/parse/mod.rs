@@ -9,7 +9,6 @@
 //! the input.
 
 mod inline;
-#[doc(hidden)]
 pub mod reply;
 
 use std::ops::Range;
@@ -20,8 +19,6 @@ use bytes::{Bytes, BytesMut};
 pub const MAX_BYTES: usize = 24 << 20;
 /// Maximum arguments per command, including its name.
 pub const MAX_WORDS: usize = 1 << 20;
-// Aliases kept for API compatibility.
-pub use {MAX_BYTES as MOST_BYTES, MAX_WORDS as MOST_WORDS};
 const MAX_INLINE_BYTES: usize = 64 << 10;
 /// Maximum characters in a length, including its sign.
 const MAX_DIGITS: usize = 20;
@@ -91,7 +88,6 @@ pub struct Commands {
 }
 
 impl Commands {
-    #[doc(hidden)]
     pub fn single(args: Vec<Bytes>) -> Self {
         Commands {
             ends: vec![args.len()],
@@ -101,7 +97,6 @@ impl Commands {
     }
 
     /// Collects commands that all have the same number of arguments.
-    #[doc(hidden)]
     pub fn from_arrays<const WORDS: usize>(commands: impl Iterator<Item = [Bytes; WORDS]>) -> Self {
         let args: Vec<_> = commands.flatten().collect();
         Commands {
@@ -116,7 +111,6 @@ impl Commands {
     }
 
     /// Hides the commands from index `limit` on. `None` shows all again.
-    #[doc(hidden)]
     pub fn set_limit(&mut self, limit: Option<usize>) {
         self.limit = limit;
     }

@@ -159,7 +159,7 @@ fn decodes_values_to_readable_json() {
         (json!("bytes"), b"raw", r#""cmF3""#),
     ] {
         assert_eq!(
-            avro(json).to_json(payload, &mut WorkBudget::little(1 << 20)).as_deref(),
+            avro(json).to_json(payload, &mut WorkBudget::inline(1 << 20)).as_deref(),
             Ok(shown)
         );
     }
@@ -198,7 +198,7 @@ proptest! {
         for payload in (0..=payload.len()).map(|len| &payload[..len]).filter(|it| check(&ours, it).is_ok()) {
             let mut rest = payload;
             prop_assert!(reader.read_value(&mut rest).is_ok() && rest.is_empty());
-            let shown = ours.to_json(payload, &mut WorkBudget::little(1 << 20)).unwrap();
+            let shown = ours.to_json(payload, &mut WorkBudget::inline(1 << 20)).unwrap();
             prop_assert!(serde_json::from_str::<Value>(&shown).is_ok());
         }
     }

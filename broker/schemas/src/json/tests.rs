@@ -210,7 +210,7 @@ fn malicious_input_hits_work_and_depth_limits() {
         .collect();
     let doubling = json!({"not": {"$ref": "#/$defs/0"}, "$defs": doubling});
     assert_eq!(
-        schema(&doubling).check(b"1", &mut WorkBudget::little(1 << 20)),
+        schema(&doubling).check(b"1", &mut WorkBudget::inline(1 << 20)),
         Err(ValidationError::TooCostly)
     );
     assert_eq!(
@@ -238,7 +238,7 @@ fn malicious_input_hits_work_and_depth_limits() {
     );
     let any = schema(&json!({}));
     assert!(
-        any.check("[".repeat(50_000).as_bytes(), &mut WorkBudget::little(1 << 20))
+        any.check("[".repeat(50_000).as_bytes(), &mut WorkBudget::inline(1 << 20))
             .is_err()
     );
     let endless = schema(&json!({"allOf": [{"$ref": "#"}]}));

@@ -25,9 +25,6 @@ pub use route::{decide, decide_before_upgrade};
 pub use state::State;
 pub use values::{ValueError, Values};
 
-// Aliases that keep the released API compatible.
-pub use self::{ApiError as Refusal, Permissions as Rights, SchemaCache as Parsed, ValueError as Unfit};
-
 /// The permission that a request needs on a subject or on the whole registry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Need {

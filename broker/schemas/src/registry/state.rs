@@ -131,7 +131,6 @@ impl State {
     }
 
     /// The schema ids of a subject's versions, including soft-deleted ones.
-    #[doc(hidden)]
     pub fn schema_ids(&self, subject: &str) -> impl Iterator<Item = i32> + use<'_> {
         self.versions(subject, true).map(|(_, it)| it.id)
     }

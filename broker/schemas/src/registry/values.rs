@@ -71,7 +71,7 @@ impl<'v> Values<'v> {
     /// [`ValueError::TakesLonger`].
     pub fn in_passing(state: &'v State, cache: &'v SchemaCache, bytes: usize) -> Self {
         Values {
-            budget: WorkBudget::little(bytes),
+            budget: WorkBudget::inline(bytes),
             is_inline: true,
             ..Values::new(state, cache, 0)
         }
@@ -81,7 +81,7 @@ impl<'v> Values<'v> {
     /// schemas.
     pub fn briefly(state: &'v State, cache: &'v SchemaCache) -> Self {
         Values {
-            budget: WorkBudget::little(usize::MAX),
+            budget: WorkBudget::inline(usize::MAX),
             ..Values::new(state, cache, 0)
         }
     }
@@ -151,14 +151,12 @@ impl<'v> Values<'v> {
     }
 
     /// Decodes a key or value to `{"schema":…,"payload":…}`, with a Kafka Connect schema that describes the JSON.
-    #[doc(hidden)]
     pub fn envelope_of(&mut self, value: &[u8]) -> Result<String, ValueError> {
         self.with_schema(value, None, Schema::to_envelope)
     }
 
     /// The Kafka Connect schema of each version of `subject` that parses, oldest first. Soft-deleted versions are
     /// included, because records may still use them.
-    #[doc(hidden)]
     pub fn connect_schemas(&self, subject: &str) -> impl Iterator<Item = String> {
         let versions = self.state.versions(subject, true);
         versions.filter_map(|(_, it)| Some(self.cache.get_or_parse(self.state, it).ok()?.connect_schema(None)))

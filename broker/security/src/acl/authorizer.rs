@@ -154,6 +154,7 @@ fn matching_rules<'a>(
     operation: Operation,
 ) -> impl Iterator<Item = &'a Rule> + use<'a> {
     let (candidates, address) = (entries.for_principal(caller.principal), caller.address);
-    let matching = candidates.filter(move |entry| entry.rule.speaks_of(operation) && entry.hosts.contain(address));
+    let matching =
+        candidates.filter(move |entry| entry.rule.covers_operation(operation) && entry.hosts.contain(address));
     matching.map(|entry| &entry.rule)
 }

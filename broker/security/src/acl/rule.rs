@@ -63,7 +63,7 @@ impl Rule {
     }
 
     /// Whether the ACL applies to the operation, directly or by implication.
-    pub fn speaks_of(&self, operation: Operation) -> bool {
+    pub fn covers_operation(&self, operation: Operation) -> bool {
         self.operation == operation
             || self.operation == Operation::All
             || (self.permission == Permission::Allow && self.operation.implies(operation))

@@ -108,7 +108,7 @@ proptest! {
                         let verdict = authorizer.decide(caller, op, Topic, name);
                         prop_assert_eq!(verdict.allows(), expected(name), "{} {} {} {}", user, address, op, name);
                         if let Verdict::By(rule) = verdict {
-                            prop_assert!(rules.contains(rule) && rule.covers(name) && rule.speaks_of(op));
+                            prop_assert!(rules.contains(rule) && rule.covers(name) && rule.covers_operation(op));
                         }
                     }
                     prop_assert_eq!(authorizer.allows_some(caller, op, Topic), names.iter().any(expected));

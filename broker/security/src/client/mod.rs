@@ -97,7 +97,6 @@ impl Settings {
     }
 
     /// A clone that logs in to the broker on `host`. GSSAPI works only with such a clone.
-    #[doc(hidden)]
     pub fn for_host(&self, host: &str) -> Self {
         Settings {
             tls: self.tls.clone(),

@@ -30,7 +30,7 @@ pub struct Account {
     is_default: bool,
 }
 
-/// The result of [`Ledger::ask`].
+/// The result of [`Ledger::try_charge`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Verdict {
     /// The amount is charged only if granted.
@@ -105,7 +105,7 @@ impl Ledger {
     /// Mutations are allowed while the token bucket is not negative, and only rejected ones are throttled. Other kinds
     /// are allowed if the rate stays within the limit, or if the account is idle: otherwise an amount above the burst
     /// could never be granted.
-    pub fn ask(&self, account: Account, amount: f64, now_ms: u64) -> Verdict {
+    pub fn try_charge(&self, account: Account, amount: f64, now_ms: u64) -> Verdict {
         let Account { kind, limit, .. } = account;
         self.with_usage(account, now_ms, |usage| {
             let wait_ms = match kind {

@@ -87,11 +87,11 @@ fn request_quota_throttle_is_capped_at_one_window() {
 fn rejected_usage_is_not_charged_and_oversized_request_passes_when_idle() {
     let ledger = ledger();
     let account = account(&ledger, Kind::Consume, 100.0, "c", false);
-    assert_eq!(ledger.ask(account, 600.0, 0), verdict(true, 0));
-    assert_eq!(ledger.ask(account, 600.0, 0), verdict(false, 2000));
-    assert_eq!(ledger.ask(account, 400.0, 0), verdict(true, 0));
-    assert_eq!(ledger.ask(account, 5000.0, 1000), verdict(false, 10_000));
-    assert_eq!(ledger.ask(account, 5000.0, 11_000), verdict(true, 40_000));
+    assert_eq!(ledger.try_charge(account, 600.0, 0), verdict(true, 0));
+    assert_eq!(ledger.try_charge(account, 600.0, 0), verdict(false, 2000));
+    assert_eq!(ledger.try_charge(account, 400.0, 0), verdict(true, 0));
+    assert_eq!(ledger.try_charge(account, 5000.0, 1000), verdict(false, 10_000));
+    assert_eq!(ledger.try_charge(account, 5000.0, 11_000), verdict(true, 40_000));
 }
 
 /// The example of KIP-599: 5 a second over 100 windows, and 560 at once.
@@ -105,10 +105,10 @@ fn mutation_bucket_goes_negative_then_refills() {
         },
     );
     let account = account(&ledger, Kind::Mutation, 5.0, "c", false);
-    assert_eq!(ledger.ask(account, 560.0, 0), verdict(true, 0));
-    assert_eq!(ledger.ask(account, 1.0, 0), verdict(false, 12_000));
-    assert_eq!(ledger.ask(account, 1.0, 11_000), verdict(false, 1000));
-    assert_eq!(ledger.ask(account, 1.0, 12_000), verdict(true, 0));
+    assert_eq!(ledger.try_charge(account, 560.0, 0), verdict(true, 0));
+    assert_eq!(ledger.try_charge(account, 1.0, 0), verdict(false, 12_000));
+    assert_eq!(ledger.try_charge(account, 1.0, 11_000), verdict(false, 1000));
+    assert_eq!(ledger.try_charge(account, 1.0, 12_000), verdict(true, 0));
     assert_eq!(ledger.charge(account, 9.0, 12_000), 2000);
 }
 
@@ -156,7 +156,7 @@ proptest! {
         let (mut now_ms, mut got) = (0, 0.0);
         for size in sizes.iter().cycle().map(|size| f64::from(*size)) {
             let result = match asks {
-                true => ledger.ask(account, size, now_ms),
+                true => ledger.try_charge(account, size, now_ms),
                 false => verdict(true, ledger.charge(account, size, now_ms)),
             };
             got += if result.is_granted { size } else { 0.0 };

@@ -67,7 +67,7 @@ impl Login {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
     /// The message for the client. It uses Kafka's wording and does not reveal whether the user exists.
-    pub told: String,
+    pub client_message: String,
     /// The detailed reason, for the log only.
     pub reason: String,
     /// The claimed user name, truncated and without control characters.
@@ -77,7 +77,7 @@ pub struct Refusal {
 impl Refusal {
     pub(super) fn new(message: impl Into<String>, reason: impl Into<String>) -> Self {
         Refusal {
-            told: message.into(),
+            client_message: message.into(),
             reason: reason.into(),
             user: None,
         }

@@ -10,7 +10,6 @@ mod endpoint;
 mod error;
 mod jaas;
 pub mod jaas_file;
-#[doc(hidden)]
 pub mod kerberos;
 mod login;
 mod mechanism;

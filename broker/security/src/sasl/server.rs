@@ -82,7 +82,7 @@ impl Server {
     }
 
     /// Whether any client could currently authenticate.
-    pub fn admits_anybody(&self) -> bool {
+    pub fn can_authenticate(&self) -> bool {
         self.0.bearer.is_some() || self.0.kerberos.is_some() || self.0.passwords.has_users()
     }
 
@@ -148,7 +148,6 @@ impl Server {
     }
 
     /// Checks the Kerberos token of an HTTP request. Reads the keytab and writes the replay cache.
-    #[doc(hidden)]
     pub fn check_ticket(&self, token: &[u8], now_ms: i64) -> Result<Login, Refusal> {
         self.acceptor()?.accept_http(token, now_ms)
     }

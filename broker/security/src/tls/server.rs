@@ -84,7 +84,7 @@ impl Server {
     }
 
     /// The current configuration for outgoing peer connections; `None` unless created by [`Server::between_nodes`].
-    pub fn dialling(&self) -> Option<Arc<ClientConfig>> {
+    pub fn outgoing(&self) -> Option<Arc<ClientConfig>> {
         self.current.load().client_config.clone()
     }
 
@@ -147,7 +147,7 @@ impl Server {
     }
 
     /// Whether these are the active properties.
-    pub fn goes_by(&self, properties: &Properties) -> bool {
+    pub fn uses_properties(&self, properties: &Properties) -> bool {
         self.current.load().properties == *properties
     }
 
@@ -169,9 +169,9 @@ impl Server {
 
     /// Like [`Self::reconfigure`], but before the first connection, so only the startup checks apply. An expired or not
     /// yet valid certificate does not replace a valid one.
-    pub fn begin_anew(&self, properties: &Properties) -> Result<(), TlsError> {
+    pub fn reinitialize(&self, properties: &Properties) -> Result<(), TlsError> {
         let mut seen = self.last_fingerprint.lock();
-        let new = Self::open(properties, self.dialling().is_some())?;
+        let new = Self::open(properties, self.outgoing().is_some())?;
         let check_validity = |server: &Self| {
             server
                 .current

@@ -30,13 +30,11 @@ pub fn compare(of: Type, left: &Value, right: &Value) -> Ordering {
 }
 
 /// Returns the [`sort_key`] of one value.
-#[doc(hidden)]
 pub fn key(of: Type, value: &Value) -> Vec<u8> {
     row_key([of], std::slice::from_ref(value))
 }
 
 /// Concatenates the [`sort_key`]s of a row's values.
-#[doc(hidden)]
 pub fn row_key(types: impl IntoIterator<Item = Type>, row: &[Value]) -> Vec<u8> {
     let mut key = Vec::new();
     for (of, value) in types.into_iter().zip(row) {

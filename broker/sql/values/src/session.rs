@@ -26,19 +26,16 @@ pub trait Objects: Any + Send + Sync {
     /// The name of the object with this OID, if it exists.
     fn name(&self, of: Type, oid: i64) -> Option<String>;
 
-    #[doc(hidden)]
     fn options(&self) -> Options {
         Options::default()
     }
 
-    #[doc(hidden)]
     fn is_canceled(&self) -> bool {
         false
     }
 }
 
 /// Additional settings. Adding fields to [`Session`] would break callers that construct it.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Options {
     /// `extra_float_digits`, if it is below 1.

@@ -1,9 +1,9 @@
 //! Changes the configuration of a topic, broker, group, subscription or link.
 
 use super::assignment::check_listed_together;
-use super::{ConfigBudget, Context, Refusal, RefusalKind, needs_common_node, says_table};
+use super::{ConfigBudget, Context, Refusal, RefusalKind, is_table_config, needs_common_node};
 use crate::features::{
-    SETTINGS_OF_KAFKA_4_4, WEIR_VERSION, finalize, knows_security, level_of_setting, supports_level,
+    SETTINGS_OF_KAFKA_4_4, WEIR_VERSION, finalize, level_of_setting, supports_level, supports_security,
 };
 use crate::image::{Overrides, ResourceType};
 use crate::record::{MAX_STRING_LEN, ProducerIdsRecord, Record};
@@ -29,7 +29,7 @@ pub fn configure<'a>(
     if kind == ResourceType::Topic {
         let topic = context.image.topic(name).ok_or_else(|| Refusal::no_topic(name))?;
         level = required_feature_level(context, overrides, topic.partitions.len())?;
-        if needs_common_node(context.image, overrides) && !says_table(current) {
+        if needs_common_node(context.image, overrides) && !is_table_config(current) {
             check_listed_together(context.image, topic.id)?;
         }
     }
@@ -89,7 +89,7 @@ pub(super) fn required_feature_level(
     }
     match context.rules.validate_partitions(overrides, partitions) {
         Ok(()) => Ok(None),
-        Err(_) if knows_security(context.image) => Ok(Some(finalize())),
+        Err(_) if supports_security(context.image) => Ok(Some(finalize())),
         Err(refusal) => Err(refusal),
     }
 }

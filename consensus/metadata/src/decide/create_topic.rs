@@ -29,7 +29,7 @@ pub struct NewTopic {
 
 /// A validated topic and the records that create it.
 #[derive(Debug)]
-pub struct MadeTopic {
+pub struct ValidatedTopic {
     pub id: Uuid,
     /// The topic, config and partition records.
     pub records: Vec<Record>,
@@ -47,7 +47,7 @@ pub fn create_topic(
     existing: usize,
     budget: &mut ConfigBudget,
     ids: &mut TopicIds<'_>,
-) -> Result<MadeTopic, Refusal> {
+) -> Result<ValidatedTopic, Refusal> {
     let (name, overrides) = (topic.name.as_str(), &topic.configs);
     check_name(context, name)?;
     let none = Overrides::new();
@@ -84,7 +84,7 @@ pub fn create_topic(
     let mut placer = TieBreakerPlacer::new(context.image, context.rules.wants_tie_breakers());
     records.extend(placer.create(id, 0, &partitions));
     records.extend(level);
-    Ok(MadeTopic {
+    Ok(ValidatedTopic {
         id,
         records,
         partitions: partitions.len(),

@@ -24,7 +24,7 @@ mod topic_ids;
 pub use auto_create::{CreatedTopic, auto_create_topics};
 pub use config_budget::ConfigBudget;
 pub use configure::{SKIPPED_PRODUCER_IDS, check_lengths, configure};
-pub use create_topic::{MadeTopic, NewTopic, check_name, create_topic, start_of, too_many_partitions};
+pub use create_topic::{NewTopic, ValidatedTopic, check_name, create_topic, start_of, too_many_partitions};
 pub use decommission::{GivenUp, give_up};
 pub use internal_replicas::grow_internal_topics;
 pub use reassign::{awaits_whole_table, cancel_move, move_replicas, reassign, settle};
@@ -37,9 +37,6 @@ pub use topic_ids::TopicIds;
 
 use super::image::{Image, Overrides, ResourceType, Topic};
 use super::record::{Record, RemoveTopicRecord};
-
-// Alias kept for API compatibility.
-pub use ConfigBudget as ConfigRoom;
 
 /// The maximum records per operation, which form one batch. Kafka's `MAX_RECORDS_PER_USER_OP`.
 pub const MAX_RECORDS_PER_OPERATION: usize = 10_000;
@@ -83,17 +80,17 @@ pub struct Context<'a> {
 
 /// Whether a topic is a table: the latest record of each key is a row.
 pub fn is_table(image: &Image, topic: &str) -> bool {
-    says_table(image.overrides(ResourceType::Topic, topic))
+    is_table_config(image.overrides(ResourceType::Topic, topic))
 }
 
 /// Whether one node must have all partitions of a topic with these settings. Below level 2 of `weir.version`, nodes cannot gather a
 /// table's rows from each other.
 pub fn needs_common_node(image: &Image, overrides: &Overrides) -> bool {
-    says_table(overrides) && !crate::features::has_level_2(image)
+    is_table_config(overrides) && !crate::features::has_level_2(image)
 }
 
 /// Whether a topic with these settings is a table.
-pub fn says_table(overrides: &Overrides) -> bool {
+pub fn is_table_config(overrides: &Overrides) -> bool {
     crate::image::config::is_true(overrides, "kv.enable")
 }
 
@@ -122,7 +119,7 @@ mod tests {
     fn kv_enable_is_parsed_like_other_booleans() {
         for (value, is_table) in [("true", true), (" TRUE ", true), (" false", false)] {
             let overrides = [("kv.enable".to_owned(), value.to_owned())].into();
-            assert_eq!(super::says_table(&overrides), is_table, "{value:?}");
+            assert_eq!(super::is_table_config(&overrides), is_table, "{value:?}");
         }
     }
 }

@@ -45,7 +45,7 @@ pub enum ImageError {
     UnknownResourceType { code: i8 },
     /// The next producer id decreased, so ids would be allocated twice.
     #[error("metadata sets the next producer id to {found}, below {current}")]
-    ProducerIdsWentBack { found: i64, current: i64 },
+    ProducerIdDecreased { found: i64, current: i64 },
 }
 
 /// Builds the next image by applying records.
@@ -265,7 +265,7 @@ impl ImageBuilder {
     fn allocate_producer_ids(&mut self, record: &ProducerIdsRecord) -> Result<(), ImageError> {
         let (found, current) = (record.next_producer_id, self.image.next_producer_id);
         if found < current {
-            return Err(ImageError::ProducerIdsWentBack { found, current });
+            return Err(ImageError::ProducerIdDecreased { found, current });
         }
         self.image.next_producer_id = found;
         Ok(())

@@ -41,9 +41,6 @@ pub use topic::{Moved, Partition, Topic, UncleanRecovery};
 
 use shared_map::SharedMap;
 
-// Alias kept for API compatibility.
-pub use UncleanRecovery as Refounded;
-
 /// The overrides of the resources of one kind, by the resource's name.
 type OverridesByResource = SharedMap<Arc<str>, Arc<Overrides>>;
 

@@ -194,7 +194,7 @@ fn rejects_records_inconsistent_with_image() {
     };
     assert!(matches!(
         apply(Record::ProducerIds(ids)),
-        ImageError::ProducerIdsWentBack { .. }
+        ImageError::ProducerIdDecreased { .. }
     ));
 }
 

@@ -155,7 +155,6 @@ impl Image {
 
     /// The replicas whose copies do not count towards `min.insync.replicas`: the tie-breaker, and a former one that is being removed,
     /// if they [share a rack](Image::tie_breaker_shares_rack).
-    #[doc(hidden)]
     pub fn uncounted_replicas(&self, group: GroupId) -> Vec<i32> {
         let tie_breaker = self.tie_breaker(group);
         let partition = tie_breaker.and_then(|_| self.partition(group));

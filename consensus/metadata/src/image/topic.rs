@@ -112,7 +112,6 @@ impl Partition {
     }
 
     /// Whether the only change is that a node is getting its replica back, after corruption or on a new disk.
-    #[doc(hidden)]
     pub fn is_only_rebuilding(&self) -> bool {
         self.removing_replicas.is_empty() && matches!(&self.adding_replicas[..], [node] if self.isr.contains(node))
     }

@@ -24,7 +24,7 @@ struct LastLogged {
 impl LogLimiter {
     /// Returns `None` if the message, keyed by `address` and `reason`, should be suppressed. Otherwise returns the
     /// number of repeats suppressed since it was last logged, if any.
-    pub fn say(&mut self, address: impl Into<Option<IpAddr>>, reason: &str, now: Instant) -> Option<Option<u64>> {
+    pub fn allow(&mut self, address: impl Into<Option<IpAddr>>, reason: &str, now: Instant) -> Option<Option<u64>> {
         let key = (address.into(), reason.to_owned());
         if let Some(last) = self.recent.get_mut(&key) {
             if now.duration_since(last.at) < INTERVAL {
@@ -55,14 +55,14 @@ mod tests {
         let (one, other) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([10, 0, 0, 2]));
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
-        assert_eq!(limiter.say(one, "TLS", at(0)), Some(None));
-        assert_eq!(limiter.say(one, "TLS", at(1)), None);
-        assert_eq!(limiter.say(one, "TLS", at(59)), None);
-        assert_eq!(limiter.say(one, "HTTP", at(59)), Some(None));
-        assert_eq!(limiter.say(other, "TLS", at(59)), Some(None));
-        assert_eq!(limiter.say(one, "TLS", at(60)), Some(Some(2)));
-        assert_eq!(limiter.say(one, "TLS", at(61)), None);
-        assert_eq!(limiter.say(one, "TLS", at(120)), Some(Some(1)));
+        assert_eq!(limiter.allow(one, "TLS", at(0)), Some(None));
+        assert_eq!(limiter.allow(one, "TLS", at(1)), None);
+        assert_eq!(limiter.allow(one, "TLS", at(59)), None);
+        assert_eq!(limiter.allow(one, "HTTP", at(59)), Some(None));
+        assert_eq!(limiter.allow(other, "TLS", at(59)), Some(None));
+        assert_eq!(limiter.allow(one, "TLS", at(60)), Some(Some(2)));
+        assert_eq!(limiter.allow(one, "TLS", at(61)), None);
+        assert_eq!(limiter.allow(one, "TLS", at(120)), Some(Some(1)));
     }
 
     #[test]
@@ -71,7 +71,7 @@ mod tests {
         let (address, now) = (IpAddr::from([10, 0, 0, 1]), Instant::now());
         let logged = |limiter: &mut LogLimiter, now| {
             let each =
-                (0..10 * MAX_MESSAGES).filter(|size| limiter.say(address, &format!("{size} bytes"), now).is_some());
+                (0..10 * MAX_MESSAGES).filter(|size| limiter.allow(address, &format!("{size} bytes"), now).is_some());
             each.count()
         };
         assert_eq!(logged(&mut limiter, now), MAX_MESSAGES);

@@ -10,7 +10,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use storage::planted::Defect;
+use storage::planted::Bug;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 /// How long a confirmation is valid, from the moment it was requested.
@@ -77,7 +77,7 @@ impl MetadataLease {
 
     /// Like [`Self::is_confirmed_after`], but requests a confirmation if there is none.
     pub(crate) fn poll_confirmed_after(&self, decided_ms: u64) -> bool {
-        let is_confirmed = self.is_confirmed_after(decided_ms) || Defect::DeletesOnUnconfirmedSettings.is_planted();
+        let is_confirmed = self.is_confirmed_after(decided_ms) || Bug::DeletesOnUnconfirmedSettings.is_planted();
         if !is_confirmed {
             self.is_urgent.store(true, Ordering::Relaxed);
         }

@@ -2,7 +2,6 @@
 
 pub(crate) mod clock;
 pub(crate) mod last_seen;
-pub(crate) mod log;
 pub(crate) mod log_limiter;
 pub(crate) mod metadata_lease;
 pub mod topic_id;

@@ -16,12 +16,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use storage::disk::{Disk, read_file, replace_file};
-use storage::planted::Defect;
+use storage::planted::Bug;
 use uuid::Uuid;
-
-use crate::base::log;
-
-const LOG_TARGET: &str = "broker::node::start::data_dir";
 
 /// The newest format that this release reads.
 pub const FORMAT: u32 = FORMAT_WITH_LEVEL_3;
@@ -113,7 +109,7 @@ impl Format {
     }
 
     fn number(&self) -> u32 {
-        let has_ring = !self.rings.is_empty() && !Defect::RingFormatNotRaised.is_planted();
+        let has_ring = !self.rings.is_empty() && !Bug::RingFormatNotRaised.is_planted();
         self.version + u32::from(self.is_encrypted) * FORMAT_FLAG_ENCRYPTED + u32::from(has_ring) * FORMAT_FLAG_RING
     }
 }
@@ -286,7 +282,7 @@ pub(crate) fn raise_format(disk: &dyn Disk, dir: &Path, format: u32, is_new: boo
     }
     change_format(disk, dir, |stored| stored.version = format)?;
     if !is_new {
-        log::info!(
+        tracing::info!(
             format,
             "upgraded the data directory format; releases that do not support it can no longer open the directory"
         );

@@ -7,12 +7,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use storage::disk::{Disk, move_dir, read_file};
-use storage::log::{LOG, PARTITION_METADATA, is_own_name, name_beside, parse_name};
+use storage::log::{LOG, PARTITION_METADATA, is_own_name, parse_name, sibling_path};
 use uuid::Uuid;
 
-use crate::base::{log, topic_id};
+use crate::base::topic_id;
 
-const LOG_TARGET: &str = "broker::node::partition::directory";
 /// Suffix of the directory of a deleted topic, which waits for its removal.
 pub(crate) const DELETE_SUFFIX: &str = "-delete";
 /// Suffix of a directory that belongs to no known topic, as in Kafka. Only the operator removes it.
@@ -33,7 +32,7 @@ pub(crate) fn remove_or_mark_stray(disk: &dyn Disk, dir: &Path, id: Option<Uuid>
         };
     }
     let aside = stray_name(disk, dir, id);
-    log::error!(
+    tracing::error!(
         dir = %dir.display(), kept = %aside.display(),
         "the directory belongs to no known or deleted topic; keeping it under a new name"
     );
@@ -42,7 +41,7 @@ pub(crate) fn remove_or_mark_stray(disk: &dyn Disk, dir: &Path, id: Option<Uuid>
 
 /// The path to which a partition directory is renamed when it is no longer in use.
 pub(crate) fn retired_path(dir: &Path, topic_id: Uuid, suffix: &str) -> PathBuf {
-    name_beside(dir, &format!(".{}{suffix}", topic_id.simple()))
+    sibling_path(dir, &format!(".{}{suffix}", topic_id.simple()))
 }
 
 /// Keeps `log`, if it exists, as a stray directory, after unclean recovery restarted the partition in `dir` without it.
@@ -51,7 +50,7 @@ pub(crate) fn keep_as_stray(disk: &dyn Disk, log: &Path, dir: &Path, topic_id: U
         return Ok(());
     }
     let kept = stray_name(disk, dir, topic_id);
-    log::warn!(kept = %kept.display(), "the partition continued without this log; keeping it because it may contain lost records");
+    tracing::warn!(kept = %kept.display(), "the partition continued without this log; keeping it because it may contain lost records");
     move_dir(disk, log, &kept)?;
     disk.sync_dir(dir.parent().unwrap_or(Path::new(".")))
 }

@@ -105,7 +105,7 @@ impl Roster {
     }
 
     /// Returns the reason if a directory is not at its last known path.
-    pub fn why_absent(&self, disk: &dyn Disk, listed: &Listed) -> Option<String> {
+    pub fn absence_reason(&self, disk: &dyn Disk, listed: &Listed) -> Option<String> {
         match self.inspect_dir(disk, &listed.path) {
             DirContent::Own(id) if id == listed.id => None,
             DirContent::Own(_) => Some("a different log directory of this node is at that path".to_owned()),
@@ -114,10 +114,10 @@ impl Roster {
         }
     }
 
-    /// Like [`Self::why_absent`], but also checks that the directory belongs to `first`. A tool may be run on a copy of
+    /// Like [`Self::absence_reason`], but also checks that the directory belongs to `first`. A tool may be run on a copy of
     /// the first directory, which still lists the original's directories.
-    pub fn why_not_of(&self, disk: &dyn Disk, listed: &Listed, first: &Path) -> Option<String> {
-        self.why_absent(disk, listed).or_else(|| {
+    pub fn mismatch_reason(&self, disk: &dyn Disk, listed: &Listed, first: &Path) -> Option<String> {
+        self.absence_reason(disk, listed).or_else(|| {
             let recorded = first_of(disk, &listed.path).filter(|recorded| !is_same_path(recorded, first))?;
             let recorded = recorded.display();
             Some(format!(
@@ -128,7 +128,7 @@ impl Roster {
 
     /// Returns the first directory of the node that owns `dir`; `None` if `dir` is not a secondary directory, or is a
     /// copy of one.
-    pub fn first_beside(disk: &dyn Disk, dir: &Path) -> Option<PathBuf> {
+    pub fn primary_dir_of(disk: &dyn Disk, dir: &Path) -> Option<PathBuf> {
         let first = first_of(disk, dir)?;
         let roster = Roster::read(disk, &first).ok()??;
         roster
@@ -198,7 +198,7 @@ impl Roster {
         let unfit = |dir: &Path, reason: &str| DataDirError::Unfit(dir.to_owned(), reason.to_owned());
         let (lost, new) = (whole(lost), whole(new));
         let at_path = || (0..self.listed.len()).filter(|&index| self.listed[index].path == lost);
-        let index = at_path().find(|&index| self.why_absent(disk, &self.listed[index]).is_some());
+        let index = at_path().find(|&index| self.absence_reason(disk, &self.listed[index]).is_some());
         let index = match index {
             Some(index) => index,
             None if at_path().next().is_some() => {
@@ -247,7 +247,10 @@ pub fn boot_id_of_stopped(disk: &dyn Disk, first: &Path, of_first: String) -> Re
     let Some(roster) = Roster::read(disk, first)? else {
         return Ok(of_first);
     };
-    let present = roster.listed.iter().filter(|it| roster.why_absent(disk, it).is_none());
+    let present = roster
+        .listed
+        .iter()
+        .filter(|it| roster.absence_reason(disk, it).is_none());
     Ok(boot_id(of_first, present.map(|it| (disk, &*it.path))))
 }
 

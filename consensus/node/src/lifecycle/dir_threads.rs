@@ -56,7 +56,7 @@ impl DirThreads {
             self.spawn_loop(node, dir, "move", POLL_INTERVAL, move |node, dir| {
                 node.advance_moves(dir, &mut mover)
             })?;
-            let Some(errands) = &dir.tasks else { continue };
+            let Some(task_pool) = &dir.tasks else { continue };
             self.spawn_loop(node, dir, "probe", PROBE_INTERVAL, |_, dir| {
                 dir.probe();
                 false
@@ -77,8 +77,8 @@ impl DirThreads {
                 self.flushers
                     .push(spawn(dir, "flush", move || node.flusher.for_dir(&own).run())?);
             }
-            for errands in std::iter::repeat_n(errands.clone(), WORKER_THREADS) {
-                self.workers.push(spawn(dir, "follow", move || errands.run())?);
+            for task_pool in std::iter::repeat_n(task_pool.clone(), WORKER_THREADS) {
+                self.workers.push(spawn(dir, "follow", move || task_pool.run())?);
             }
         }
         Ok(())
@@ -121,7 +121,7 @@ impl DirThreads {
     /// Stops the worker threads and the watcher.
     pub(crate) fn stop(&mut self) {
         for (dir, _) in &self.workers {
-            dir.tasks.iter().for_each(|errands| errands.stop());
+            dir.tasks.iter().for_each(|task_pool| task_pool.stop());
         }
         join(&mut self.workers);
         self.is_watched.store(false, Ordering::Relaxed);
@@ -148,12 +148,12 @@ fn join(threads: &mut Threads) {
 }
 
 impl Node {
-    /// [`Node::go_on`] for the secondary directories, for a node without background threads.
-    pub fn go_on_in_further_dirs(&self) {
+    /// [`Node::run_once`] for the secondary directories, for a node without background threads.
+    pub fn run_secondary_dirs_once(&self) {
         for dir in self.context.dirs.online() {
-            let Some(errands) = &dir.tasks else { continue };
+            let Some(task_pool) = &dir.tasks else { continue };
             let flusher = self.flusher.for_dir(dir);
-            errands.run_waiting();
+            task_pool.run_waiting();
             flusher.begin().into_iter().for_each(|pass| flusher.finish_pass(pass));
             flusher
                 .begin_drain()
@@ -163,7 +163,7 @@ impl Node {
     }
 
     /// Runs all maintenance of the secondary directories, due or not, for a node without background threads.
-    pub fn maintain_further_dirs(&self) {
+    pub fn maintain_secondary_dirs(&self) {
         for dir in self.context.dirs.online().filter(|dir| !dir.is_first()) {
             dir.probe();
             if !dir.is_offline() {

@@ -1,11 +1,8 @@
 //! The periodic work of a node, and its clean shutdown.
 
-use crate::base::log;
 use crate::node::Node;
 use crate::store::dirs::LogDir;
 use crate::store::flush::{Flusher, Urgency};
-
-const LOG_TARGET: &str = "broker::node::node";
 
 impl Node {
     /// Runs the periodic tasks that are due. Call it every few tens of milliseconds.
@@ -43,9 +40,9 @@ impl Node {
             self.maintain_cluster();
             self.maintain_two_voters();
             if let Err(error) = self.context.journal.rewrite_if_mostly_dead()
-                && let Some(repeated) = self.may_say("rewriting the journal", &error)
+                && let Some(repeated) = self.allow_log("rewriting the journal", &error)
             {
-                log::error!(%error, repeated, "cannot rewrite the journal");
+                tracing::error!(%error, repeated, "cannot rewrite the journal");
             }
         }
         if self.schedule.retention.is_due(now) {
@@ -89,7 +86,7 @@ impl Node {
 
     /// Runs one flush pass and the queued tasks on the caller's thread, for a node without background threads. Returns
     /// whether there was work.
-    pub fn go_on(&self) -> bool {
+    pub fn run_once(&self) -> bool {
         let has_flushed = self.flusher.pass();
         self.tasks.run_waiting() || has_flushed
     }
@@ -117,11 +114,11 @@ impl Node {
         let is_clean =
             open_rings == 0 && self.out_of_service().is_empty() && !all.iter().any(|partition| partition.needs_flush());
         if !is_clean {
-            log::warn!("some partitions are out of service; the next start will verify all partitions");
+            tracing::warn!("some partitions are out of service; the next start will verify all partitions");
             return;
         }
         if let Err(error) = self.context.journal.stopped() {
-            log::error!(%error, "cannot record the clean shutdown; the next start will verify all partitions");
+            tracing::error!(%error, "cannot record the clean shutdown; the next start will verify all partitions");
         }
     }
 }

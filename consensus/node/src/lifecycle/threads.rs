@@ -59,7 +59,7 @@ impl NodeThreads {
         }
         for number in 0..worker_count(node) {
             let (node, thread) = (node.clone(), Builder::new().name(format!("weir-follow-{number}")));
-            threads.workers.push(thread.spawn(move || node.errands().run())?);
+            threads.workers.push(thread.spawn(move || node.task_pool().run())?);
         }
         threads.dir_threads.start(node)?;
         Ok(threads)
@@ -87,7 +87,7 @@ impl Drop for NodeThreads {
         self.ticker.take().into_iter().for_each(join);
         self.stop_flushers();
         self.dir_threads.stop();
-        self.node.errands().stop();
+        self.node.task_pool().stop();
         self.workers.drain(..).for_each(join);
     }
 }

@@ -24,14 +24,12 @@ use storage::planted::Bug;
 
 use super::disk_space::DiskSpaces;
 use super::segment_changes::SegmentChanges;
-use crate::base::log;
 use crate::store::context::NodeContext;
 use crate::store::deferred_removal::Removals;
 use crate::store::flush::Flusher;
 use crate::store::journal::JournalExt;
 use crate::store::partition::{HostedPartitions, Partition, Visible};
 
-const LOG_TARGET: &str = "broker::node::upkeep::cleaner";
 /// The initial backoff after a failed compaction. It doubles with each failure.
 const RETRY_MS: u64 = 15_000;
 /// Caps the backoff at eight minutes.
@@ -75,7 +73,7 @@ pub struct CleanerCounters {
     /// How full the last round's map was, in millionths.
     pub map_utilization: AtomicU64,
     /// The time of the last search for a log to compact, in monotonic milliseconds.
-    pub last_look_ms: AtomicU64,
+    pub last_search_ms: AtomicU64,
     /// The number of currently uncleanable partitions.
     pub left_out: AtomicU64,
     /// The total size of the uncleanable partitions.
@@ -166,7 +164,7 @@ impl Cleaner {
     /// [`Cleaner::abandon`].
     pub fn begin(&self, settings: &CleanerSettings) -> Option<CleanRound> {
         self.counters
-            .last_look_ms
+            .last_search_ms
             .store(self.context.clock.monotonic_ms(), Ordering::Relaxed);
         if !self.has_metadata_lease() {
             return None;
@@ -187,7 +185,7 @@ impl Cleaner {
         }
         // The previous segment swap must be durably recorded as complete, because this round may reuse its file name.
         if let Err(error) = self.record_swap_complete(&partition) {
-            log::error!(%partition, error, "cannot compact the partition");
+            tracing::error!(%partition, error, "cannot compact the partition");
             self.state.lock().in_progress.remove(&partition.id);
             return None;
         }
@@ -210,7 +208,7 @@ impl Cleaner {
             max_decompressed: settings.max_decompressed,
             secret: settings.secret,
         };
-        log::debug!(%partition, from = choice.first_dirty, to = choice.first_uncleanable, "cleaning");
+        tracing::debug!(%partition, from = choice.first_dirty, to = choice.first_uncleanable, "cleaning");
         let clean = Clean::new(partition.reader().clone(), choice, options);
         Some(CleanRound {
             partition,
@@ -440,13 +438,13 @@ impl Cleaner {
                 .append_lazily(&record, self.context.clock.monotonic_ms()))
         });
         if let Some(Err(error)) = recorded {
-            log::warn!(%partition, %error, "cannot record the compaction progress");
+            tracing::warn!(%partition, %error, "cannot record the compaction progress");
         }
         self.state.lock().uncleanable.remove(&partition.id);
         if clean.stopped_at_kept_record() {
             self.defer(partition, storage::compaction::KEEP_MS as u64);
         }
-        log::info!(
+        tracing::info!(
             %partition, dirty_from, read = stats.bytes_read, replaced = stats.bytes_replaced, written = stats.bytes_written,
             keys = stats.keys, "cleaned"
         );
@@ -458,7 +456,7 @@ impl Cleaner {
                 self.counters.damages.fetch_add(1, Ordering::Relaxed);
                 partition.quarantine(damage, end);
             }
-            CleanError::NamesInDoubt(error) => partition.poison(error.to_string()),
+            CleanError::DirectoryUnsynced(error) => partition.poison(error.to_string()),
             CleanError::Gone => {}
             CleanError::Log(LogError::Full { .. }) => self.defer_for_space(partition, 0),
             error @ (CleanError::Log(_) | CleanError::Batch { .. }) => self.mark_uncleanable(partition, &error),
@@ -478,7 +476,7 @@ impl Cleaner {
         let again_in_ms = RETRY_MS << entry.failures;
         entry.retry_ms += again_in_ms;
         entry.failures = (entry.failures + 1).min(MAX_BACKOFF_DOUBLINGS);
-        log::warn!(%partition, %error, again_in_ms, "cannot compact the partition");
+        tracing::warn!(%partition, %error, again_in_ms, "cannot compact the partition");
     }
 
     /// Postpones compaction for lack of disk space. Space may be freed at any time, so the retry delay is constant.
@@ -488,11 +486,11 @@ impl Cleaner {
         let entry = self.retry_state(&mut state, partition);
         entry.retry_ms += RETRY_MS;
         if std::mem::replace(&mut entry.lacks_space, true) {
-            log::debug!(%partition, needed, "compaction is still waiting for disk space");
+            tracing::debug!(%partition, needed, "compaction is still waiting for disk space");
             return;
         }
         let (room, reserve) = self.space.of_partition(partition).free_and_reserve();
-        log::warn!(
+        tracing::warn!(
             %partition, needed, room, reserve, again_in_ms = RETRY_MS,
             "not enough disk space above the reserve to compact the partition; compaction resumes once there is"
         );

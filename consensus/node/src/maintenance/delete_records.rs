@@ -14,11 +14,8 @@ use storage::journal::Record;
 use storage::log::LogError;
 
 use super::retention::Retention;
-use crate::base::log;
 use crate::store::journal::JournalExt;
 use crate::store::partition::Partition;
-
-const LOG_TARGET: &str = "broker::node::upkeep::delete_records";
 
 /// Why no records of a partition were deleted.
 #[derive(Debug, thiserror::Error)]
@@ -48,7 +45,7 @@ impl Retention {
     pub(crate) fn apply_start_offsets(&self, targets: &[(Arc<Partition>, i64)]) {
         for (deleted, (partition, offset)) in self.delete(targets, false).iter().zip(targets) {
             if let Err(error) = deleted {
-                log::debug!(%partition, offset, %error, "cannot advance to the leader's log start offset; will retry");
+                tracing::debug!(%partition, offset, %error, "cannot advance to the leader's log start offset; will retry");
             }
         }
     }
@@ -100,7 +97,7 @@ impl Retention {
             let needs_entry = match partition.committed_start().filter(|(_, pointer)| pointer.is_enabled) {
                 Some((start, _)) => start < offset,
                 // Needed even if this replica has expired the records: other replicas may still have them.
-                None => partition.has_company() && replica.wanted_start() < offset,
+                None => partition.may_be_replicated() && replica.wanted_start() < offset,
             };
             if from_client && needs_entry {
                 return Ok(Err(match replica.propose_start(offset) {

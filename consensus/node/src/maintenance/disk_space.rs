@@ -3,12 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
-use crate::base::log;
 use crate::store::context::NodeContext;
 use crate::store::dirs::LogDir;
 use crate::store::partition::Partition;
-
-const LOG_TARGET: &str = "broker::node::upkeep::room";
 
 /// The free space of each log directory.
 pub(crate) struct DiskSpaces(Vec<DiskSpace>);
@@ -93,7 +90,7 @@ impl DiskSpace {
             Ok(free) => free,
             Err(error) => {
                 if let Some(repeated) = self.context.rate_limit_log("measuring disk space", &error) {
-                    log::warn!(%error, repeated, "cannot determine the free disk space");
+                    tracing::warn!(%error, repeated, "cannot determine the free disk space");
                 }
                 return;
             }
@@ -109,12 +106,12 @@ impl DiskSpace {
             return;
         }
         if is_full {
-            log::error!(
+            tracing::error!(
                 path = %data_dir.display(), free, reserve,
                 "the disk is full except for the reserve; produce requests are rejected until space is freed"
             );
         } else {
-            log::info!(free, "disk space is available again");
+            tracing::info!(free, "disk space is available again");
         }
     }
 

@@ -66,7 +66,7 @@ impl IdleCleanup {
         // All logs have the same budget and expiration time.
         let Some(config) = config else { return };
         config
-            .producer_room
+            .producer_budget
             .make_room(&partitions, config.producer_expiration_ms, |partition, idle_ms| {
                 let _ = partition.with_replica(|replica| replica.with_log(|log| log.evict_producers(wall, idle_ms)));
             });

@@ -14,15 +14,12 @@ use weir_settings::RemoteRules;
 
 use super::IdleCleanup;
 use super::segment_changes::SegmentChanges;
-use crate::base::log;
 use crate::store::context::NodeContext;
 use crate::store::deferred_removal::Removals;
 use crate::store::dirs::LogDir;
 use crate::store::flush::Flusher;
 use crate::store::journal::JournalExt;
 use crate::store::partition::{HostedPartitions, Partition};
-
-const LOG_TARGET: &str = "broker::node::upkeep::retention";
 
 /// Removes expired segments.
 pub(crate) struct Retention {
@@ -191,7 +188,7 @@ impl Retention {
                 }
                 Err(error) => {
                     if let Some(repeated) = self.context.rate_limit_log("expired segments", &error) {
-                        log::error!(%partition, error, repeated, "cannot remove expired segments");
+                        tracing::error!(%partition, error, repeated, "cannot remove expired segments");
                     }
                 }
             }
@@ -201,7 +198,7 @@ impl Retention {
         }
         if let Err(error) = self.context.journal.sync() {
             if let Some(repeated) = self.context.rate_limit_log("expired segments", &error) {
-                log::error!(%error, repeated, "cannot remove expired segments");
+                tracing::error!(%error, repeated, "cannot remove expired segments");
             }
             return;
         }
@@ -250,8 +247,8 @@ impl Retention {
         };
         self.removals.remove_files(partition, old_files);
         match partition.remote_pointer() {
-            Some(_) => log::info!(%partition, local_start_offset = base, "removing local segments of a tiered log"),
-            None => log::info!(%partition, log_start_offset = base, "removing expired segments"),
+            Some(_) => tracing::info!(%partition, local_start_offset = base, "removing local segments of a tiered log"),
+            None => tracing::info!(%partition, log_start_offset = base, "removing expired segments"),
         }
     }
 }

@@ -13,11 +13,9 @@ use storage::journal::GroupId;
 use storage::log::{LogError, Scrub, Scrubbed};
 
 use super::segment_changes::SegmentChanges;
-use crate::base::log;
 use crate::store::context::NodeContext;
 use crate::store::partition::{HostedPartitions, Partition};
 
-const LOG_TARGET: &str = "broker::node::upkeep::scrub";
 /// The delay from startup to the first round, unless the scrub interval is shorter.
 const FIRST_ROUND_DELAY_MS: u64 = 10 * 60 * 1_000;
 /// After this many read errors, a partition is skipped until the next round.
@@ -109,7 +107,7 @@ impl Scrubber {
         self.counters.bytes.fetch_add(bytes, Ordering::Relaxed);
         let verified = partition.filter(|it| !round.has_begun && it.reader().first_unverified().is_none());
         if let Some(partition) = &verified {
-            log::info!(%partition, "verified the segments that were adopted from Kafka");
+            tracing::info!(%partition, "verified the segments that were adopted from Kafka");
         }
         if is_done || verified.is_some() {
             round.waiting.pop_front();
@@ -144,7 +142,7 @@ impl Scrubber {
         };
         let mut cursor = Scrub::of_segment(suspected.at.segment_base);
         // A leader verifies uncommitted batches too: a batch that it cannot send would never be committed.
-        let leader_epoch = partition.leader_epoch().filter(|_| partition.has_company());
+        let leader_epoch = partition.leader_epoch().filter(|_| partition.may_be_replicated());
         while !cursor.is_past(suspected.at) {
             if self.is_stopping.load(Ordering::Relaxed) {
                 return; // the next reader will report it again
@@ -153,7 +151,7 @@ impl Scrubber {
                 Ok((_, true)) => {}
                 Ok((_, false)) => break,
                 Err(error) => {
-                    log::warn!(%partition, %error, "cannot reread data that is suspected to be corrupt; will retry");
+                    tracing::warn!(%partition, %error, "cannot reread data that is suspected to be corrupt; will retry");
                     return;
                 }
             }
@@ -167,7 +165,7 @@ impl Scrubber {
             Ok((bytes, has_more)) => (bytes, !has_more),
             Err(error) => {
                 round.read_errors += 1;
-                log::warn!(%partition, %error, "the scrubber cannot read the partition");
+                tracing::warn!(%partition, %error, "the scrubber cannot read the partition");
                 (0, round.read_errors >= MAX_READ_ERRORS)
             }
         }

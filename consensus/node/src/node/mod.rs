@@ -40,7 +40,7 @@ use crate::store::dirs::NOT_RESPONDING;
 use crate::store::flush::{Flusher, Urgency};
 use crate::store::partition::traffic::NodeTraffic;
 use crate::store::partition::{Commit, HostedPartitions, Partition, TopicMap};
-use crate::store::tasks::Errands;
+use crate::store::tasks::TaskPool;
 use crate::transport::Peers;
 use cluster::{OfflineReplicas, Reassignments, RebuildBackoff, Sessions, SnapshotInstalls};
 use dirs::moves::PendingMoves;
@@ -52,7 +52,7 @@ pub struct Node {
     pub(crate) context: Arc<NodeContext>,
     pub(crate) hosted: Arc<HostedPartitions>,
     pub(crate) flusher: Arc<Flusher>,
-    pub(crate) tasks: Arc<Errands>,
+    pub(crate) tasks: Arc<TaskPool>,
     pub(crate) metadata: Arc<Metadata>,
     pub(crate) metadata_maintenance: MetadataMaintenance,
     pub(crate) reconciler: Arc<Reconciler>,
@@ -113,7 +113,6 @@ impl Node {
         &self.hosted.topics
     }
 
-    #[doc(hidden)]
     pub fn traffic(&self) -> &NodeTraffic {
         &self.hosted.traffic
     }
@@ -138,7 +137,7 @@ impl Node {
     }
 
     /// The task queue that runs partition subscribers.
-    pub fn errands(&self) -> &Arc<Errands> {
+    pub fn task_pool(&self) -> &Arc<TaskPool> {
         &self.tasks
     }
 
@@ -316,7 +315,7 @@ impl Node {
             return Err(partition.unavailable_error(NOT_RESPONDING).into());
         }
         let append = || append(partition, batch, self.context.clock.wall_ms());
-        let append = match partition.has_company() {
+        let append = match partition.may_be_replicated() {
             // A marker only ends a transaction whose records are in the log already.
             true if self.is_too_stale_for(partition) && !batch.header.attributes.is_control() => {
                 return Err(AppendError::NotLeader);
@@ -353,13 +352,13 @@ impl Node {
     }
 
     /// Partitions that are fully or partly unavailable, each with the reason.
-    pub fn troubled(&self) -> Vec<(String, String)> {
-        self.list_problems(|partition| Some(partition.trouble()?.reason))
+    pub fn faults(&self) -> Vec<(String, String)> {
+        self.list_problems(|partition| Some(partition.fault()?.reason))
     }
 
     /// The fault of the metadata partition, if any.
-    pub fn metadata_trouble(&self) -> Option<PartitionFault> {
-        self.hosted.metadata().trouble()
+    pub fn metadata_fault(&self) -> Option<PartitionFault> {
+        self.hosted.metadata().fault()
     }
 
     /// Assigned partitions that could not be opened yet: topic, index and fault.
@@ -379,7 +378,7 @@ impl Node {
 
     /// Rate-limits a recurring log message to once a minute. Returns `None` to suppress it, otherwise the number of
     /// suppressed repeats, if any.
-    pub fn may_say(&self, what: &str, error: &dyn std::fmt::Display) -> Option<Option<u64>> {
+    pub fn allow_log(&self, what: &str, error: &dyn std::fmt::Display) -> Option<Option<u64>> {
         self.context.rate_limit_log(what, error)
     }
 }

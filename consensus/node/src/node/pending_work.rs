@@ -77,7 +77,6 @@ pub struct Delays {
 
 impl Node {
     /// The work that is pending now. Partitions that are out of service are reported elsewhere.
-    #[doc(hidden)]
     pub fn pending_work(&self, delays: Delays) -> Vec<Pending> {
         let (image, topics) = (self.image().clone(), self.hosted.topics.load_full());
         let (metadata, wall_ms) = (self.hosted.metadata(), self.segments.stable_wall_ms());

@@ -16,7 +16,7 @@ use super::metadata_snapshot::load_newest;
 use crate::data_dir::{DataDirError, FORMAT_WITH_SECURITY, format_of_level, raise_format};
 use crate::metadata::Decision;
 use crate::metadata::features::{
-    WEIR_VERSION, finalize, has_level_2, knows_security, level_of_setting, supports_level, weir_version,
+    WEIR_VERSION, finalize, has_level_2, level_of_setting, supports_level, supports_security, weir_version,
 };
 use crate::metadata::image::Image;
 use crate::metadata::record::{Record, SnapshotPart};
@@ -161,7 +161,7 @@ impl Metadata {
         }
         let is_new = |record: &Record| record.is_of_security() || record.is_of_newer_tables() || record.is_of_links();
         if appended.state.image.feature_level(WEIR_VERSION) == 0 && decision.records.iter().any(is_new) {
-            if !knows_security(&appended.state.image) {
+            if !supports_security(&appended.state.image) {
                 return Err(MetadataError::NotUpgraded);
             }
             // Raise the format before writing the record, which an older release would mistake for corruption.

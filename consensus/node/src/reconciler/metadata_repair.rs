@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use storage::disk::remove_if_there;
+use storage::disk::remove_if_exists;
 use storage::journal::GroupState;
 use storage::log::{DAMAGE, LOG, LogError, LogFiles};
 
@@ -38,7 +38,7 @@ pub fn drop_corrupt_metadata(
     let segments = earlier.map(|base| files.path(base, LOG));
     // Recovery removes their indexes.
     for path in [files.dir.join(DAMAGE)].into_iter().chain(segments) {
-        remove_if_there(disk, &path).map_err(|error| LogError::plain_io("remove", path, error))?;
+        remove_if_exists(disk, &path).map_err(|error| LogError::plain_io("remove", path, error))?;
     }
     let synced = disk.sync_dir(&files.dir);
     synced.map_err(|error| LogError::plain_io("sync", files.dir.clone(), error))?;

@@ -6,7 +6,7 @@
 //! Invariant: a snapshot counts only if its footer is committed and matches its data.
 
 use bytes::Bytes;
-use storage::planted::Defect;
+use storage::planted::Bug;
 use storage::record_batch::Records;
 
 use super::metadata_batches::{BatchSource, corrupt};
@@ -51,7 +51,7 @@ pub(super) fn load_newest(log: &impl BatchSource, cluster_id: &str) -> Result<Op
         // The replay continues with the header, which sets the epoch.
         let decoded = snapshot::decode(&payload, cluster_id, offset - 1, 0);
         let (image, mut history) = decoded.map_err(|error| corrupt(offset, error))?;
-        if Defect::SnapshotLosesDeletions.is_planted() {
+        if Bug::SnapshotLosesDeletions.is_planted() {
             history = History::default();
         }
         return Ok(Some(ReplayedState {

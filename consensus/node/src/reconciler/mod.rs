@@ -26,7 +26,6 @@ use storage::planted::Bug;
 use uuid::Uuid;
 use weir_settings::TopicSettings;
 
-use crate::base::log;
 use crate::data_dir::{ClusterIdentity, FORMAT_WITH_TRANSACTIONS, format_of_level};
 use crate::maintenance::DiskSpaces;
 use crate::metadata::fault::PartitionFault;
@@ -42,7 +41,7 @@ use crate::store::partition::open::OpenPartition;
 use crate::store::partition::remote_recovery::RemoteRecoveries;
 use crate::store::partition::{HostedPartitions, Partition, finish_install};
 use crate::store::subscribers::Follower;
-use crate::store::tasks::{Errand, Errands};
+use crate::store::tasks::{BackgroundTask, TaskPool};
 use crate::transport::{Manifest, Peers};
 use metadata_cache::Metadata;
 use metadata_log::MetadataError;
@@ -50,9 +49,6 @@ use open_backoff::OpenBackoff;
 use placement::{PartitionPlacer, PreferredDirs};
 use recent_partitions::RecentPartitions;
 
-const LOG_TARGET: &str = "broker::node::metadata::reconcile";
-/// Lacks the usual `broker::` prefix, and is kept for compatibility.
-const FORMAT_LOG_TARGET: &str = "node::metadata::reconcile";
 /// The filesystem is synced after this many new partitions, because each holds two files open until then.
 const OPENED_PARTITIONS_PER_SYNC: usize = 500;
 
@@ -66,7 +62,6 @@ pub trait TopicObserver: Send + Sync {
     /// A topic was deleted.
     fn removed(&self, topic: &str, id: Uuid);
     /// A replica was closed because it moved away or was superseded. Its disk space is freed only after all references are dropped.
-    #[doc(hidden)]
     fn reassigned(&self, _partition: &Partition) {}
     /// The configuration of topics or brokers changed.
     fn configured(&self, image: &Image);
@@ -81,7 +76,7 @@ pub(crate) struct Reconciler {
     pub(crate) removals: Arc<Removals>,
     pub(crate) space: Arc<DiskSpaces>,
     pub(crate) settings: Arc<dyn TopicSettings>,
-    pub(crate) tasks: Arc<Errands>,
+    pub(crate) tasks: Arc<TaskPool>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) node_id: i32,
     /// `None` on a standalone node.
@@ -103,7 +98,7 @@ pub(crate) struct Reconciler {
 
 /// Applies the metadata whenever more of it is committed.
 pub(crate) struct ApplyMetadata {
-    task: Arc<Errand>,
+    task: Arc<BackgroundTask>,
     newly_elected: Arc<AtomicBool>,
 }
 
@@ -115,17 +110,17 @@ impl ApplyMetadata {
                 && let Err(error) = reconciler.apply_metadata()
                 && let Some(repeated) = reconciler.context.rate_limit_log("applying metadata", &error)
             {
-                log::error!(%error, repeated, "cannot apply committed metadata");
+                tracing::error!(%error, repeated, "cannot apply committed metadata");
             }
         };
-        let task = reconciler.tasks.errand(run);
+        let task = reconciler.tasks.background_task(run);
         ApplyMetadata { task, newly_elected }
     }
 }
 
 impl Follower for ApplyMetadata {
     fn committed(&self, _: i64) {
-        self.task.ask();
+        self.task.schedule();
     }
 
     fn leads(&self, epoch: Option<i32>) {
@@ -134,7 +129,7 @@ impl Follower for ApplyMetadata {
 
     fn failed(&self) {
         self.newly_elected.store(false, Ordering::Release);
-        log::error!("the metadata log is out of service; this node applies no topic changes until it recovers");
+        tracing::error!("the metadata log is out of service; this node applies no topic changes until it recovers");
     }
 }
 
@@ -182,7 +177,7 @@ impl Reconciler {
     fn persist_commit_index(&self, before: &Image, after: &Image) -> Result<(), MetadataError> {
         let is_new = before.offset() != after.offset();
         let metadata = self.hosted.metadata();
-        if !metadata.has_company() || !is_new || Bug::DeedsNotNoted.is_planted() {
+        if !metadata.may_be_replicated() || !is_new || Bug::ReplicaChangesNotJournaled.is_planted() {
             return Ok(());
         }
         let recorded = metadata.with_replica(|replica| {
@@ -235,7 +230,7 @@ impl Reconciler {
             && let Err(error) = self.apply_metadata()
             && let Some(repeated) = self.context.rate_limit_log("applying metadata", &error)
         {
-            log::error!(%error, repeated, "cannot apply committed metadata; will retry");
+            tracing::error!(%error, repeated, "cannot apply committed metadata; will retry");
         }
     }
 
@@ -299,7 +294,7 @@ impl Reconciler {
         if let Some(boot_id) = waiting.take()
             && let Err(error) = self.context.journal.started(&boot_id)
         {
-            log::debug!(%error, "cannot record the completed startup recovery in the journal; will retry");
+            tracing::debug!(%error, "cannot record the completed startup recovery in the journal; will retry");
             *waiting = Some(boot_id);
         }
     }
@@ -333,7 +328,7 @@ impl Reconciler {
             return false;
         }
         if !partition.is_placeholder() {
-            log::warn!(%partition, "reopening the partition from disk");
+            tracing::warn!(%partition, "reopening the partition from disk");
         }
         partition.close();
         true
@@ -422,7 +417,7 @@ impl Reconciler {
             level => format_of_level(level),
         };
         if let Err(error) = self.metadata.require_format(format, &self.context) {
-            tracing::warn!(target: FORMAT_LOG_TARGET, %error, "cannot raise the data directory format, which keeps older releases from opening it");
+            tracing::warn!(%error, "cannot raise the data directory format, which keeps older releases from opening it");
         }
     }
 
@@ -468,12 +463,12 @@ impl Reconciler {
                 partition.expedite_election(rank.unwrap_or(0));
             }
             if partition.is_placeholder() {
-                let fault = partition.trouble().expect("a placeholder has a fault");
+                let fault = partition.fault().expect("a placeholder has a fault");
                 if !self.report_open_failure(&partition, id, fault) && existing.is_some() {
                     continue;
                 }
             } else if self.backoff.lock().record_success(id) {
-                log::info!(%partition, "opened the partition after earlier failures");
+                tracing::info!(%partition, "opened the partition after earlier failures");
             }
             replaced.extend(existing.cloned());
             let partition = Arc::new(partition);
@@ -517,7 +512,7 @@ impl Reconciler {
         let is_new = self.backoff.lock().record_failure(id, fault.clone(), now);
         if is_new {
             let (reason, step) = (&fault.reason, fault.step());
-            log::error!(%partition, reason, "cannot open the partition: {step}");
+            tracing::error!(%partition, reason, "cannot open the partition: {step}");
         }
         is_new
     }

@@ -10,15 +10,12 @@ use storage::journal::Record;
 use storage::log::StopKind;
 
 use super::Reconciler;
-use crate::base::log;
 use crate::data_dir::partition_dir::{self, DELETE_SUFFIX};
 use crate::metadata::image::Image;
 use crate::store::dirs::LogDir;
 use crate::store::journal::JournalExt;
 use crate::store::partition::member_change::remove_corrupt_dirs;
 use crate::store::partition::{Partition, Topics};
-
-const LOG_TARGET: &str = "broker::node::metadata::reconcile::remove";
 
 impl Reconciler {
     /// Removes the replicas of topics that were deleted.
@@ -63,7 +60,7 @@ impl Reconciler {
             };
             if !assignment.replicas.contains(&self.node_id) {
                 removed.push(partition.clone());
-            } else if assignment.is_shared() && !partition.has_company() {
+            } else if assignment.is_shared() && !partition.may_be_replicated() {
                 partition.start_replication(&self.tasks, &self.flusher);
             }
         }
@@ -77,7 +74,7 @@ impl Reconciler {
         };
         self.hosted.topics.update(remove);
         for partition in removed {
-            log::info!(%partition, "removing the local replica: the partition was reassigned to other nodes");
+            tracing::info!(%partition, "removing the local replica: the partition was reassigned to other nodes");
             partition.close();
             self.remove_directory(&partition, image);
             if let Some(observer) = self.observer.get() {
@@ -102,7 +99,7 @@ impl Reconciler {
             && is_online
             && let Err(error) = self.keep_as_stray(partition, &dir)
         {
-            log::warn!(%partition, %error, "cannot move the log aside; will retry at the next start");
+            tracing::warn!(%partition, %error, "cannot move the log aside; will retry at the next start");
             return;
         }
         if is_elsewhere {
@@ -110,7 +107,7 @@ impl Reconciler {
             // directory name is reused.
             if let Err(error) = self.context.journal.commit(partition.id, [Record::GroupRemoved]) {
                 // The journal may still describe this log after a restart, and would then count its files as lost.
-                log::warn!(%partition, %error, "cannot record the replica's removal in the journal; its files stay until the next start");
+                tracing::warn!(%partition, %error, "cannot record the replica's removal in the journal; its files stay until the next start");
                 return;
             }
         }
@@ -119,9 +116,9 @@ impl Reconciler {
             if let Err(error) = disk.rename(&dir, &aside) {
                 // Renaming fails in the lower layer of an overlay filesystem, for example. The name must be freed
                 // immediately.
-                log::info!(dir = %dir.display(), reason = %error, "cannot rename the directory of a deleted topic; removing it directly");
+                tracing::info!(dir = %dir.display(), reason = %error, "cannot rename the directory of a deleted topic; removing it directly");
                 if let Err(error) = disk.remove_dir_all(&dir) {
-                    log::warn!(dir = %dir.display(), %error, "cannot remove the directory of a deleted topic");
+                    tracing::warn!(dir = %dir.display(), %error, "cannot remove the directory of a deleted topic");
                 }
             }
             self.removals.remove_dir(partition, aside);
@@ -132,7 +129,7 @@ impl Reconciler {
             .journal
             .append_lazily(&[(partition.id, Record::GroupRemoved)], now)
         {
-            log::warn!(%partition, %error, "cannot record the partition's removal in the journal");
+            tracing::warn!(%partition, %error, "cannot record the partition's removal in the journal");
         }
     }
 
@@ -204,7 +201,7 @@ impl Reconciler {
         match self.context.dirs.online().try_fold(false, in_dir) {
             Ok(false) if !self.backoff.lock().has_unopened() => self.has_superseded.store(false, Ordering::Relaxed),
             Ok(_) => {}
-            Err(error) => log::debug!(%error, "cannot remove the files of corrupt replicas; will retry"),
+            Err(error) => tracing::debug!(%error, "cannot remove the files of corrupt replicas; will retry"),
         }
     }
 }

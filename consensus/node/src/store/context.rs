@@ -49,6 +49,6 @@ impl NodeContext {
     /// suppressed repeats, if any.
     pub(crate) fn rate_limit_log(&self, what: &str, error: &dyn Display) -> Option<Option<u64>> {
         let reason = format!("{what}: {error}");
-        self.log_limiter.lock().say(None, &reason, Instant::now())
+        self.log_limiter.lock().allow(None, &reason, Instant::now())
     }
 }

@@ -7,12 +7,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use storage::log::LogFiles;
 
-use crate::base::log;
 use crate::store::context::NodeContext;
 use crate::store::dirs::LogDir;
 use crate::store::partition::Partition;
 
-const LOG_TARGET: &str = "broker::node::upkeep::removals";
 const RETRY_MS: u64 = 60_000;
 /// How long in-flight responses may still read a moved partition's old files. Short, because a move is often meant to
 /// free space.
@@ -91,7 +89,7 @@ impl Removals {
         for (_, files, mut paths) in files {
             // A deleted topic's files are removed with its directory, and these paths may now belong to another topic.
             let Some(present) = files.hold() else { continue };
-            paths.retain(|path| !is_removed(path, files.remove_aside(path)));
+            paths.retain(|path| !is_removed(path, files.remove_scheduled(path)));
             drop(present);
             if !paths.is_empty() {
                 self.files.lock().push((retry_ms, files, paths));
@@ -104,7 +102,7 @@ impl Removals {
 fn is_removed(path: &Path, removed: io::Result<()>) -> bool {
     match removed {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            log::warn!(path = %path.display(), %error, again_in_ms = RETRY_MS, "cannot remove an unused file or directory; will retry");
+            tracing::warn!(path = %path.display(), %error, again_in_ms = RETRY_MS, "cannot remove an unused file or directory; will retry");
             false
         }
         _ => true,

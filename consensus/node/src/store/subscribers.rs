@@ -1,7 +1,7 @@
 //! A partition's subscribers ([`Follower`], not Raft followers).
 //!
 //! Invariant: appends and flushes never wait for a subscriber. A subscriber only records the event and schedules a task
-//! ([`Errand`](crate::Errand)), so opening a thousand new partitions delays no sync.
+//! ([`BackgroundTask`](crate::BackgroundTask)), so opening a thousand new partitions delays no sync.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -8,8 +8,8 @@ use parking_lot::{Condvar, Mutex};
 use crate::store::flush::abort_on_panic;
 
 /// A background task. Pending requests are coalesced into one run, and only one thread runs it at a time.
-pub struct Errand {
-    pool: Arc<Errands>,
+pub struct BackgroundTask {
+    pool: Arc<TaskPool>,
     state: Mutex<TaskState>,
     run: Box<dyn Fn() -> Option<FollowUpTask> + Send + Sync>,
 }
@@ -26,9 +26,9 @@ enum TaskState {
     RerunRequested,
 }
 
-impl Errand {
+impl BackgroundTask {
     /// Schedules the task.
-    pub fn ask(self: &Arc<Self>) {
+    pub fn schedule(self: &Arc<Self>) {
         let mut state = self.state.lock();
         *state = match *state {
             TaskState::Idle => {
@@ -63,43 +63,43 @@ impl Errand {
 
 /// The queue of background tasks, shared by the worker threads.
 #[derive(Default)]
-pub struct Errands {
+pub struct TaskPool {
     waiting: Mutex<TaskQueue>,
     woken: Condvar,
 }
 
 #[derive(Default)]
 struct TaskQueue {
-    queue: VecDeque<Arc<Errand>>,
+    queue: VecDeque<Arc<BackgroundTask>>,
     is_stopped: bool,
 }
 
-impl Errands {
+impl TaskPool {
     /// Creates a task that calls `run` whenever it is scheduled.
-    pub fn errand(self: &Arc<Self>, run: impl Fn() + Send + Sync + 'static) -> Arc<Errand> {
+    pub fn background_task(self: &Arc<Self>, run: impl Fn() + Send + Sync + 'static) -> Arc<BackgroundTask> {
         self.task_with_follow_up(move || {
             run();
             None
         })
     }
 
-    /// Like [`Errands::errand`], for a task that may return follow-up work.
+    /// Like [`TaskPool::background_task`], for a task that may return follow-up work.
     pub(crate) fn task_with_follow_up(
         self: &Arc<Self>,
         run: impl Fn() -> Option<FollowUpTask> + Send + Sync + 'static,
-    ) -> Arc<Errand> {
-        Arc::new(Errand {
+    ) -> Arc<BackgroundTask> {
+        Arc::new(BackgroundTask {
             pool: self.clone(),
             state: Mutex::new(TaskState::Idle),
             run: Box::new(run),
         })
     }
 
-    /// The body of a worker thread: runs tasks until [`Errands::stop`].
+    /// The body of a worker thread: runs tasks until [`TaskPool::stop`].
     pub fn run(&self) {
         abort_on_panic(|| {
-            while let Some(errand) = self.wait() {
-                errand.run();
+            while let Some(background_task) = self.wait() {
+                background_task.run();
             }
         });
     }
@@ -107,8 +107,8 @@ impl Errands {
     /// Runs the queued tasks on the caller's thread. Returns whether there were any.
     pub fn run_waiting(&self) -> bool {
         let mut any = false;
-        while let Some(errand) = self.next() {
-            errand.run();
+        while let Some(background_task) = self.next() {
+            background_task.run();
             any = true;
         }
         any
@@ -120,15 +120,15 @@ impl Errands {
         self.woken.notify_all();
     }
 
-    fn next(&self) -> Option<Arc<Errand>> {
+    fn next(&self) -> Option<Arc<BackgroundTask>> {
         self.waiting.lock().queue.pop_front()
     }
 
-    fn wait(&self) -> Option<Arc<Errand>> {
+    fn wait(&self) -> Option<Arc<BackgroundTask>> {
         let mut waiting = self.waiting.lock();
         loop {
-            if let Some(errand) = waiting.queue.pop_front() {
-                return Some(errand);
+            if let Some(background_task) = waiting.queue.pop_front() {
+                return Some(background_task);
             }
             if waiting.is_stopped {
                 return None;
@@ -146,46 +146,49 @@ mod tests {
 
     #[test]
     fn pending_task_requests_are_coalesced() {
-        let errands = Arc::new(Errands::default());
+        let task_pool = Arc::new(TaskPool::default());
         let count = Arc::new(AtomicUsize::new(0));
-        let errand = errands.errand({
+        let background_task = task_pool.background_task({
             let count = count.clone();
             move || _ = count.fetch_add(1, Ordering::Relaxed)
         });
-        errand.ask();
-        errand.ask();
-        assert!(errands.run_waiting() && !errands.run_waiting());
+        background_task.schedule();
+        background_task.schedule();
+        assert!(task_pool.run_waiting() && !task_pool.run_waiting());
         assert_eq!(count.load(Ordering::Relaxed), 1);
-        errand.ask();
-        errands.stop();
+        background_task.schedule();
+        task_pool.stop();
         // Queued tasks still run after `stop`.
-        errands.run();
+        task_pool.run();
         assert_eq!(count.load(Ordering::Relaxed), 2);
     }
 
     #[test]
     fn task_requested_while_running_runs_again() {
-        let errands = Arc::new(Errands::default());
-        let (count, handle) = (Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(None::<Arc<Errand>>)));
-        let errand = errands.errand({
+        let task_pool = Arc::new(TaskPool::default());
+        let (count, handle) = (
+            Arc::new(AtomicUsize::new(0)),
+            Arc::new(Mutex::new(None::<Arc<BackgroundTask>>)),
+        );
+        let background_task = task_pool.background_task({
             let (count, handle) = (count.clone(), handle.clone());
             move || {
                 if count.fetch_add(1, Ordering::Relaxed) == 0 {
-                    handle.lock().as_ref().expect("it is set").ask();
+                    handle.lock().as_ref().expect("it is set").schedule();
                     assert!(!has_queued_tasks(&handle), "it is not queued before it ends");
                 }
             }
         });
-        *handle.lock() = Some(errand.clone());
-        errand.ask();
-        errands.run_waiting();
+        *handle.lock() = Some(background_task.clone());
+        background_task.schedule();
+        task_pool.run_waiting();
         assert_eq!(count.load(Ordering::Relaxed), 2);
         *handle.lock() = None;
     }
 
-    fn has_queued_tasks(errand: &Mutex<Option<Arc<Errand>>>) -> bool {
-        let errand = errand.lock();
-        let errands = &errand.as_ref().expect("it is set").pool;
-        !errands.waiting.lock().queue.is_empty()
+    fn has_queued_tasks(background_task: &Mutex<Option<Arc<BackgroundTask>>>) -> bool {
+        let background_task = background_task.lock();
+        let task_pool = &background_task.as_ref().expect("it is set").pool;
+        !task_pool.waiting.lock().queue.is_empty()
     }
 }

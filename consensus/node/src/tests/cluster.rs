@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use bytes::{Buf, BytesMut};
-use consensus::{FOUNDER, Fate, RemoteState};
+use consensus::{CommitStatus, FOUNDER, RemoteState};
 use parking_lot::Mutex;
 use storage::compression::Codec;
 use storage::journal::GroupId;
 use storage::leader_epochs::FIRST_RECOVERY_EPOCH;
-use storage::planted::Defect;
+use storage::planted::Bug;
 use storage::record_batch::{Admitted, BatchBuilder, BatchHeader, Marker, ProducedBatch};
 use tiered_storage::simulated::{SimulatedRuntime, SimulatedStore};
 use uuid::Uuid;
@@ -114,7 +114,7 @@ impl Cluster {
         let commit = Commit::new(leader.clone(), end);
         assert!(leader.transfer_leader(Some(2), self.now_ms()));
         self.run_until(|| self.partition(2).is_writable() && !leader.has_reported_leadership());
-        self.run_until(|| leader.fate(end) == Fate::Committed && leader.is_synced_to(end.offset));
+        self.run_until(|| leader.commit_status(end) == CommitStatus::Committed && leader.is_synced_to(end.offset));
         commit
     }
 
@@ -140,7 +140,7 @@ impl Cluster {
             for node in self.nodes.values() {
                 node.tick();
                 node.housekeep();
-                (0..8).take_while(|_| node.go_on()).for_each(drop);
+                (0..8).take_while(|_| node.run_once()).for_each(drop);
             }
             for &(from, to) in self.links.keys() {
                 self.nodes[&to].receive_all(from, self.take_frames(from, to).into_iter());
@@ -218,7 +218,7 @@ fn tie_breaker_that_is_being_replaced_does_not_count_as_the_second_rack() {
     let leader = cluster.partition(1);
     let end = cluster.nodes[&1].append(&leader, &batch(b"v")).unwrap().end();
     let commit = Commit::new(leader.clone(), end);
-    cluster.run_until(|| leader.fate(end) == Fate::Committed && leader.is_synced_to(end.offset));
+    cluster.run_until(|| leader.commit_status(end) == CommitStatus::Committed && leader.is_synced_to(end.offset));
     cluster.run_until(|| leader.lacks_replicas());
     assert!(!commit.is_done());
 }
@@ -314,7 +314,7 @@ fn replica_that_moves_away_is_not_reported_as_faulty() {
         fn removed(&self, _: &str, _: Uuid) {}
 
         fn reassigned(&self, _: &Partition) {
-            *self.1.lock() = Some(self.0.upgrade().unwrap().troubled());
+            *self.1.lock() = Some(self.0.upgrade().unwrap().faults());
         }
 
         fn configured(&self, _: &image::Image) {}
@@ -361,7 +361,7 @@ fn aborted_after_unclean_recovery(replicas: &[i32]) -> Vec<i64> {
 
 #[test]
 fn unclean_recovery_aborts_a_transaction_whose_marker_may_be_lost() {
-    assert_detects(Defect::RecoveryLeavesTransactionsOpen, || {
+    assert_detects(Bug::RecoveryLeavesTransactionsOpen, || {
         aborted_after_unclean_recovery(&NODES) == [0]
     });
 }

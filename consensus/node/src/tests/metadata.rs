@@ -40,7 +40,7 @@ async fn metadata_replica_recovers_when_disk_space_is_freed() {
     let node = TestNode::start();
     node.create_topic("t", 1, &[]).await;
     reopen_on_full_disk(&node);
-    let fault = node.node.metadata_trouble().expect("its vote is refused");
+    let fault = node.node.metadata_fault().expect("its vote is refused");
     assert_eq!(fault.kind, FaultKind::Unavailable, "{fault:?}");
     node.disk.set_capacity(None);
     wait_until(|| {

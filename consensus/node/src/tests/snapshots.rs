@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use storage::disk::simulated::{CrashOptions, Keep};
 use storage::disk::{Disk, SimulatedDisk, read_file};
 use storage::log::LOG;
-use storage::planted::Defect;
+use storage::planted::Bug;
 use uuid::Uuid;
 use weir_settings::SnapshotSettings;
 
@@ -68,7 +68,7 @@ impl Fixture {
 
     fn commit(&self, records: Vec<Record>) {
         self.node.propose(|_| Decision { records, response: () }).unwrap();
-        while self.node.go_on() {}
+        while self.node.run_once() {}
     }
 
     fn create(&self, name: &str, id: u128, replicas: &[i32], partitions: i32) {
@@ -98,7 +98,7 @@ impl Fixture {
         for _ in 0..rounds {
             self.clock.0.fetch_add(ms, Ordering::Relaxed);
             self.node.housekeep();
-            while self.node.go_on() {}
+            while self.node.run_once() {}
         }
     }
 
@@ -157,12 +157,12 @@ fn survives_power_cuts() -> bool {
 
 #[test]
 fn a_power_cut_at_any_point_of_a_snapshot_or_trim_loses_nothing() {
-    assert_detects(Defect::TrimmedBeforeSnapshotIsSynced, survives_power_cuts);
+    assert_detects(Bug::TrimmedBeforeSnapshotIsSynced, survives_power_cuts);
 }
 
 #[test]
 fn a_directory_that_outlived_its_topic_is_removed_after_a_trim() {
-    assert_detects(Defect::SnapshotLosesDeletions, || {
+    assert_detects(Bug::SnapshotLosesDeletions, || {
         let fixture = Fixture::new(1);
         fixture.create("t", 7, &[NODE_ID], 1);
         let id_file = read_file(&fixture.disk, Path::new("/data/t-0/partition.metadata")).unwrap();

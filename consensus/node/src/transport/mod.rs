@@ -25,7 +25,7 @@ use crate::base::last_seen::LastSeen;
 pub(crate) use frame::OutboundFrame;
 pub use frame::{Frame, LENGTH, LeaderReport, MAX_FRAME, OfflineReplica};
 pub use leaders::{KnownLeader, Leaders};
-pub use outbox::{Courier, Outbox};
+pub use outbox::{InlineSender, Outbox};
 pub use snapshot_manifest::Manifest;
 pub(crate) use stopping::STOPPING_SENTINEL;
 

@@ -27,11 +27,11 @@ const SEND_BYTES: usize = 1 << 20;
 
 /// This many queued messages wake the sender thread, even while more are being batched.
 const WAKE_THRESHOLD: usize = 256;
-/// The approximate limit of one inline send by a [`Courier`].
+/// The approximate limit of one inline send by a [`InlineSender`].
 const INLINE_SEND_BYTES: usize = 64 << 10;
 
 /// Sends frames inline on the thread that queued them, to avoid waking the [sender thread](Outbox::wait).
-pub trait Courier: Send + Sync + std::fmt::Debug {
+pub trait InlineSender: Send + Sync + std::fmt::Debug {
     /// Sends the frames from [`Outbox::take_light`] without blocking. Returns `false` if the sender thread has work.
     fn carry(&self, outbox: &Outbox) -> bool;
 }
@@ -43,7 +43,7 @@ pub struct Outbox {
     not_empty: Condvar,
     /// Something was queued since the last [`Outbox::dispatch`], which every request calls. Written under the lock.
     needs_dispatch: AtomicBool,
-    inline_sender: OnceLock<Arc<dyn Courier>>,
+    inline_sender: OnceLock<Arc<dyn InlineSender>>,
 }
 
 #[derive(Debug, Default)]
@@ -66,7 +66,7 @@ struct Queue {
 
 impl Outbox {
     /// Sets the inline sender, once.
-    pub fn set_courier(&self, courier: Arc<dyn Courier>) {
+    pub fn set_inline_sender(&self, courier: Arc<dyn InlineSender>) {
         _ = self.inline_sender.set(courier);
     }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use storage::leader_epochs::LeaderEpochs;
 use storage::log::{LogError, LogReader, Segment as LocalSegment};
-use storage::planted::Defect;
+use storage::planted::Bug;
 
 use crate::{LastBatch, Manifest, OpenTransaction, Segment};
 
@@ -83,13 +83,13 @@ impl RemoteEndState {
         } else if builder.end() < until {
             self.last_batch = LastBatch::NONE;
         }
-        let mut aborted = reader.aborted_among(segments, start, until)?;
+        let mut aborted = reader.aborted_in_range(segments, start, until)?;
         for open in &mut self.open_transactions {
             open.commits &= !aborted
                 .iter()
                 .any(|it| it.producer_id == open.producer_id && it.last_offset >= until);
         }
-        if Defect::RemoteAbortsByMarkerOnly.is_planted() {
+        if Bug::RemoteAbortsByMarkerOnly.is_planted() {
             aborted.retain(|it| it.last_offset < until);
         }
         if is_compacted {

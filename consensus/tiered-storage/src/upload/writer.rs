@@ -53,7 +53,6 @@ impl UploadSlots {
     }
 
     /// The slots that are not in use.
-    #[doc(hidden)]
     pub fn available(&self) -> usize {
         self.slots.available_permits()
     }

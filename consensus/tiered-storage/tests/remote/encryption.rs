@@ -12,7 +12,7 @@ const VALUE: &[u8] = b"a secret value";
 
 fn keys(current: u8, previous: &[u8]) -> MasterKeys {
     let key = |byte: &u8| MasterKey::new(&[*byte; KEY_LEN]);
-    MasterKeys::new(key(&current), previous.iter().map(key).collect(), Entropy::of_a_seed(1))
+    MasterKeys::new(key(&current), previous.iter().map(key).collect(), Entropy::from_seed(1))
 }
 
 /// A log with one page, and a two-block segment in the tail.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 use storage::journal::GroupId;
-use storage::planted::Defect;
+use storage::planted::{Bug, plant};
 use storage::txn_index::Aborted;
 use tiered_storage::{Kind, LastBatch, ObjectId, OpenTransaction, Owner, Pointer, Round};
 use uuid::Uuid;
@@ -58,7 +58,7 @@ fn any_corrupt_byte_fails_with_object_name() {
 #[test]
 #[should_panic(expected = "byte 0 of")]
 fn planted_ignored_checksum_is_caught() {
-    Defect::plant(Some(Defect::RemoteChecksumIgnored));
+    plant(Some(Bug::RemoteChecksumIgnored));
     small_log().assert_every_byte_is_checked();
 }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
-use storage::planted::Defect;
+use storage::planted::{Bug, plant};
 use tiered_storage::simulated::Faults;
 use tiered_storage::{Extent, Garbage, Kind, ObjectId, Page, Runtime, Segment, Writer};
 
@@ -140,13 +140,13 @@ fn lost_page_fails_sweep_but_not_trim() {
             .block_on(Garbage::find(&log.writer.bucket, GROUP, &log.manifest))
     };
     assert!(find(&log).is_err());
-    Defect::plant(Some(Defect::RemoteSweepWithoutPage));
+    plant(Some(Bug::RemoteSweepWithoutPage));
     assert_eq!(
         find(&log).unwrap().objects.len(),
         1 + 3,
-        "the planted defect adds the page's segments to the old manifest"
+        "the planted bug adds the page's segments to the old manifest"
     );
-    Defect::plant(None);
+    plant(None);
     let mut garbage = Garbage::default();
     let trim = log.manifest.trim(&log.writer, 9, &mut garbage);
     log.runtime.block_on(trim).unwrap();
@@ -172,8 +172,8 @@ fn a_deposed_leader_sweeps_only_earlier_rounds() {
             .objects
     };
     assert_eq!(find(), [orphan]);
-    Defect::plant(Some(Defect::RemoteSweepOfLaterRounds));
-    assert!(find().contains(&log.manifest.tail[0].id), "the planted defect shows");
+    plant(Some(Bug::RemoteSweepOfLaterRounds));
+    assert!(find().contains(&log.manifest.tail[0].id), "the planted bug shows");
 }
 
 #[test]

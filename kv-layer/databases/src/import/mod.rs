@@ -43,7 +43,6 @@ impl Source {
     }
 
     /// Makes reads declare the table's columns; see [`Importer::declaring`].
-    #[doc(hidden)]
     pub fn declaring(self, given: Option<Columns>) -> Self {
         Source { given, ..self }
     }

@@ -82,7 +82,6 @@ pub struct FileImport {
     /// Keys are derived from the file's content and the row's number. [`ImportOptions::keys`] must be empty.
     pub generates_keys: bool,
     /// See [`Importer::declaring`].
-    #[doc(hidden)]
     pub columns: Option<Columns>,
 }
 
@@ -252,7 +251,6 @@ impl<'r> Importer<'r> {
 
     /// With `given`, [`Read::settings`] declares the source's columns, or extends the table's declaration with them.
     /// `given` has the user's columns and strictness, and may be empty.
-    #[doc(hidden)]
     pub fn declaring(options: &'r ImportOptions, given: Option<&Columns>) -> Result<Self> {
         Ok(Importer {
             declaration: Declaration::new(&options.destination, given)?,
@@ -281,7 +279,6 @@ impl<'r> Importer<'r> {
     }
 
     /// Call before the rows that have these columns.
-    #[doc(hidden)]
     pub fn add_source(&mut self, columns: Vec<SourceColumn>) {
         self.declaration.add_source(columns);
     }

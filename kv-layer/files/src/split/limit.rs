@@ -30,7 +30,6 @@ impl RecordLimit {
 
     /// Appends to a partial record. For a large one, reserves the whole limit at once, because repeated doubling would
     /// use four times the limit.
-    #[doc(hidden)]
     pub fn append(self, record: &mut BytesMut, bytes: &[u8]) {
         if record.len() > MIN_BYTES && record.len() + bytes.len() > record.capacity() {
             let partial = std::mem::replace(record, BytesMut::with_capacity(self.0 + MIN_BYTES));

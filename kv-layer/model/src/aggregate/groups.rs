@@ -54,7 +54,6 @@ impl<'s> Groups<'s> {
     }
 
     /// Like [`Groups::filtered`], but groups and aggregates by declared types. `condition` is used as it is.
-    #[doc(hidden)]
     pub fn typed(summary: &'s Summary, condition: &Condition, declared: &Columns) -> Self {
         let grouped = summary.group.iter().map(|column| Input::new(column, None, declared));
         let measured = summary.measures();

@@ -21,7 +21,6 @@ pub struct ColumnType {
 
 /// PostgreSQL's type of the same name. Times hold their number of fractional digits, at most 9.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-#[allow(missing_docs)]
 pub enum Scalar {
     Boolean,
     SmallInt,

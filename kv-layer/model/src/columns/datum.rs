@@ -38,7 +38,6 @@ pub enum Datum<'a> {
     /// Microseconds since 1970 in UTC. `i64::MIN` and `i64::MAX` are the infinities.
     Timestamp(i64),
     /// An `interval`.
-    #[allow(missing_docs)]
     Interval { months: i32, days: i32, micros: i64 },
     /// The text of a JSON value.
     Json(&'a str),

@@ -37,7 +37,6 @@ impl Columns {
 
     /// Applies the changes that led from `base` to this declaration to `current`, a concurrent edit of `base`. Returns `None` if the
     /// two conflict, or if that edit has removed the declaration or changed its strictness.
-    #[doc(hidden)]
     pub fn rebase(&self, base: &Columns, current: &Columns) -> Option<Columns> {
         if current.is_empty() || (current.is_strict, current.is_lenient) != (base.is_strict, base.is_lenient) {
             return None;

@@ -60,7 +60,6 @@ impl FieldPath {
     }
 
     /// This path without its binding to a declared column.
-    #[doc(hidden)]
     pub fn untyped(&self) -> Self {
         self.with_collation(None)
     }

@@ -24,7 +24,6 @@ impl Columns {
 
     /// Those of a registered schema's columns that conditions compare by type. Only times and decimals need that, so other
     /// fields keep their untyped indexes. A time without a precision is text, with up to nine fractional digits.
-    #[doc(hidden)]
     pub fn for_decoded_rows(&self) -> Option<Self> {
         let mut kept = self.clone();
         kept.columns.retain_mut(|column| {
@@ -53,7 +52,6 @@ impl FieldPath {
 
 impl Condition {
     /// This condition, with comparisons by declared type. Tests on the text, and ranges whose bounds do not fit the type, are unchanged.
-    #[doc(hidden)]
     pub fn typed(&self, columns: &Columns) -> Self {
         self.bind(columns, &[])
     }
@@ -78,7 +76,6 @@ impl Condition {
 
 impl Find {
     /// This query, with its condition and order bound to a declaration. Replaces an earlier binding.
-    #[doc(hidden)]
     pub fn typed(mut self, columns: &Columns) -> Self {
         self.condition = self.condition.bind(columns, self.in_key.paths());
         for order in &mut self.order {

@@ -20,7 +20,6 @@ type PointLookup = (Range<Vec<u8>>, Option<Vec<u8>>);
 impl Index {
     /// The displayed record keys to read in addition to [`Index::lookup`]. `None` unless this is a primary key, and the condition limits
     /// each of its columns to some values.
-    #[doc(hidden)]
     pub fn record_keys(&self, condition: &Condition) -> Option<Vec<Vec<u8>>> {
         let tests = self.is_primary_key().then(|| key_tests(condition))?;
         let mut keys = vec![Vec::new()];
@@ -49,7 +48,6 @@ impl Index {
 
     /// What [`Index::lookup`] and [`Index::record_keys`] return if the first fields must equal these values. `None` if that is not
     /// one range.
-    #[doc(hidden)]
     pub fn point_lookup(&self, values: &[Value]) -> Option<PointLookup> {
         let required = if self.is_primary_key() { self.fields().len() } else { 1 };
         if self.is_text() || values.len() < required {
@@ -69,7 +67,6 @@ impl Index {
     }
 
     /// Whether a primary key needs no entry for the row with this displayed key and these fields.
-    #[doc(hidden)]
     pub fn omits(&self, key: &[u8], found: &[Found<'_>]) -> bool {
         let derived = || record_key(&self.collation_keys(found)?);
         self.is_primary_key() && (found.contains(&Found::Null) || derived().is_some_and(|it| it == key))

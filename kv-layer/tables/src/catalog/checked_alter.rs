@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use model::{Error, Result, columns};
 use node::Partition;
-use node::metadata::decide::says_table;
+use node::metadata::decide::is_table_config;
 use node::metadata::image::{Overrides, ResourceType};
 use storage::record_batch::Records;
 
@@ -35,7 +35,7 @@ impl Tables {
             // Only a table has writers here.
             tail = check
                 .into_tail(added.as_ref())
-                .filter(|_| !accepts_loss && says_table(&current));
+                .filter(|_| !accepts_loss && is_table_config(&current));
         }
         let change = Definition::Alter(changes.into_iter().collect());
         self.change_definition(topic, &change).await?;

@@ -33,7 +33,7 @@ impl Tables {
         cluster.start_maintenance();
     }
 
-    /// Handles a request that another node sent with [`Network::ask`]. The future must be polled to completion.
+    /// Handles a request that another node sent with [`Network::request`]. The future must be polled to completion.
     pub async fn answer(&self, request: Bytes) -> Bytes {
         let answer = async { self.cluster()?.clone().handle(Request::decode(&request)?).await };
         Response::encode(answer.await)

@@ -3,8 +3,8 @@
 use model::{Error, Index, KeyFormat, Result, Values};
 use node::metadata::Decision;
 use node::metadata::decide::{
-    self, ConfigBudget, ConfigRules, Context, InternalTopicSettings, MadeTopic, NewTopic, Refusal, RefusalKind,
-    Registration, TopicIds, create_topic, is_table, register_broker,
+    self, ConfigBudget, ConfigRules, Context, InternalTopicSettings, NewTopic, Refusal, RefusalKind, Registration,
+    TopicIds, ValidatedTopic, create_topic, is_table, register_broker,
 };
 use node::metadata::image::{Image, Overrides, ResourceType};
 use node::metadata::quorum::topic_default;
@@ -296,7 +296,7 @@ fn records_to_create_table(
     };
     let mut ids = TopicIds::new(context.image, &mut random);
     let made = create_topic(context, &new, existing, &mut ConfigBudget::new(context), &mut ids);
-    made.map(|MadeTopic { records, .. }| records)
+    made.map(|ValidatedTopic { records, .. }| records)
 }
 
 /// The replication factor of a new table: the default for topics, limited by the number of nodes.
@@ -381,7 +381,7 @@ pub(crate) fn not_a_table(topic: &str) -> Refusal {
 }
 
 /// Registers an embedded node in its own metadata, unless a broker has. Only registered nodes get replicas.
-pub fn register_alone(node: &Node) -> Result<()> {
+pub fn register_standalone(node: &Node) -> Result<()> {
     let registration = Registration {
         node_id: node.meta().node_id,
         incarnation_id: Uuid::new_v4(),

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use model::Result;
 use node::Partition;
-use node::metadata::decide::says_table;
+use node::metadata::decide::is_table_config;
 use node::metadata::topic_name::is_internal_topic;
 
 use super::Tables;
@@ -52,7 +52,7 @@ impl ExpiryScan {
 impl Tables {
     /// Continues the scans, and returns the partitions that this node leads and that are known to have expiring rows.
     pub(super) fn unloaded_with_expiring_rows(&self) -> Vec<Arc<Partition>> {
-        let mut partitions = self.partitions_with_settings(&self.node.image(), says_table);
+        let mut partitions = self.partitions_with_settings(&self.node.image(), is_table_config);
         let (mut scans, started) = (self.expiry_scans.lock(), Instant::now());
         scans.retain(|id, _| !self.node.is_deleted(id.topic_id));
         partitions.retain(|it| !self.is_loaded(it) && !is_internal_topic(&it.topic) && it.leader_epoch().is_some());

@@ -18,7 +18,7 @@ impl Tables {
         };
         self.check_recovered()?;
         let image = self.node.image().clone();
-        for partition in partitions.iter().filter(|partition| partition.has_company()) {
+        for partition in partitions.iter().filter(|partition| partition.may_be_replicated()) {
             if outage_reason(partition).is_some() {
                 continue;
             }

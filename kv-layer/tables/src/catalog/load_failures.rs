@@ -60,7 +60,6 @@ const TABLE_APPLY_WORK: Work = Work {
 
 impl Tables {
     /// The loaded tables that lag behind their logs, or wait for the rows of a commit.
-    #[doc(hidden)]
     pub fn pending_work(&self) -> Vec<Pending> {
         let lagging = self
             .serving_tables()

@@ -51,7 +51,7 @@ use partition_caches::PartitionCaches;
 
 pub use controller::Controller;
 pub use cover::{Cover, PartitionSet, Preference};
-pub use definition::{Definition, TableSpec, register_alone};
+pub use definition::{Definition, TableSpec, register_standalone};
 pub use load_failures::ClosedTable;
 pub use new_unique::IndexCheck;
 pub use open_table::Setup;
@@ -141,11 +141,10 @@ impl Tables {
     }
 
     /// The columns of the registered schemas of a plain topic, or of a table with `kv.value=schema`. May block.
-    #[doc(hidden)]
     pub fn registry_columns(&self, topic: &str) -> Option<Arc<model::columns::Columns>> {
         let may_have_schemas = !is_table(&self.node.image(), topic) || self.schema_codec(topic).is_some();
         let registry = self.value_check.get().filter(|_| may_have_schemas)?;
-        registry.clone().know_all();
+        registry.clone().await_all_schemas();
         registry.clone().columns(topic)
     }
 
@@ -163,7 +162,7 @@ impl Tables {
     }
 
     /// Waits until this node has the latest metadata. After an error, a topic that is unknown here may still exist.
-    pub async fn know_newest(&self) -> Result<()> {
+    pub async fn await_latest_metadata(&self) -> Result<()> {
         let unconfirmed = || {
             let reason =
                 "this node cannot reach the controller to check whether the table exists: retry, or use another node";
@@ -527,7 +526,7 @@ async fn open_partition_table(
     if !leaderless::wait_until_openable(partition, needs_no_leader).await {
         return Err(match partition.out_of_service() {
             Some(reason) => Error::Unavailable(format!("{partition}: {reason}")),
-            None if partition.has_company() => crate::table::replica_removed_error(partition),
+            None if partition.may_be_replicated() => crate::table::replica_removed_error(partition),
             None => Error::Unavailable(format!("{partition}: the partition was removed")),
         });
     }

@@ -14,8 +14,6 @@ use crate::store::{
 use crate::table::{HistoryCache, Indexes, KafkaTransactions, NO_EPOCH, Participant, Table};
 use crate::write::PartitionGate;
 
-const LOG_TARGET: &str = "tables::table";
-
 /// The options for opening a table.
 #[derive(Debug, Clone)]
 pub struct Setup {
@@ -80,7 +78,7 @@ impl Table {
             has_unchecked: AtomicBool::new(false),
             is_loaded: AtomicBool::new(false),
             writers: AtomicUsize::new(0),
-            catch_up: node.errands().errand({
+            catch_up: node.task_pool().background_task({
                 let table = table.clone();
                 move || {
                     if let Some(table) = table.upgrade() {
@@ -116,7 +114,7 @@ impl Table {
         table.check_memory()?;
         table.memory().register_cache_holder(Arc::<Table>::downgrade(&table));
         table.is_loaded.store(true, Ordering::Release);
-        table.catch_up.ask();
+        table.catch_up.schedule();
         Ok(table)
     }
 
@@ -131,7 +129,7 @@ impl Table {
             return;
         }
         if let Err(error) = self.apply_committed() {
-            tracing::debug!(target: LOG_TARGET, partition = %self.partition, %error, "cannot apply the log to the table; will retry");
+            tracing::debug!(partition = %self.partition, %error, "cannot apply the log to the table; will retry");
         }
         self.relocate_compacted();
         self.prepare_if_elected();

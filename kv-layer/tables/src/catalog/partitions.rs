@@ -159,16 +159,16 @@ pub(crate) fn partitions_of(layout: &Layout, keys: impl IntoIterator<Item = impl
 
 /// Whether this replica can serve requests without waiting for an election.
 pub(crate) fn has_leader(partition: &Partition) -> bool {
-    !partition.has_company() || partition.leader_epoch().is_some() || partition.known_leader().is_some()
+    !partition.may_be_replicated() || partition.leader_epoch().is_some() || partition.known_leader().is_some()
 }
 
 /// The reason why a replica is out of service, if it is.
 pub(super) fn outage_reason(partition: &Partition) -> Option<String> {
     // Reads must not wait for the replica's lock, which is held during writes. A replica that fails forgets its leader.
-    if partition.has_company() && partition.known_leader().is_some() {
+    if partition.may_be_replicated() && partition.known_leader().is_some() {
         return None;
     }
-    match partition.dir().why_offline() {
+    match partition.dir().offline_reason() {
         Some(reason) => Some(format!("its log directory is offline: {reason}")),
         None => partition.out_of_service(),
     }
@@ -197,7 +197,7 @@ impl Tables {
     ) -> Result<Option<LocalPartitions>> {
         if self.topic_id_of(topic).is_none() && self.is_clustered() {
             // Another node may have just created the topic and acknowledged that to a client.
-            self.know_newest().await?;
+            self.await_latest_metadata().await?;
         }
         let image = self.node.image().clone();
         let Some(topic_id) = find_table_topic(&image, topic)?.map(|known| known.id) else {

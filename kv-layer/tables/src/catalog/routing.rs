@@ -59,7 +59,7 @@ impl Tables {
     }
 
     /// Why no node can read these keys, or the whole table if there are none: names the partitions that are missing.
-    pub fn why_unreadable(&self, topic: &str, keys: Option<&[Bytes]>) -> String {
+    pub fn unreadable_reason(&self, topic: &str, keys: Option<&[Bytes]>) -> String {
         let image = self.node.image();
         let Some(known) = image.topic(topic) else {
             return format!("table {topic} was just deleted");
@@ -120,7 +120,7 @@ impl Tables {
             }
             let led = self.node.peers().leaders().of(GroupId::new(topic.id, partition));
             let is_in_sync = led.is_none_or(|led| led.in_sync.contains(&node));
-            is_in_sync && connected.contains(&node) && self.node.is_known_to_run(node)
+            is_in_sync && connected.contains(&node) && self.node.is_known_alive(node)
         }
     }
 
@@ -167,7 +167,7 @@ impl Tables {
     }
 
     /// Whether these rows span several partitions of a cluster. Any node can then start the transaction.
-    pub fn lie_apart<'r>(&self, rows: impl Iterator<Item = (&'r str, Option<&'r [u8]>)>) -> bool {
+    pub fn spans_partitions<'r>(&self, rows: impl Iterator<Item = (&'r str, Option<&'r [u8]>)>) -> bool {
         self.written_together_at(rows) == Ok(None)
     }
 

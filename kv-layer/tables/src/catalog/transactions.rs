@@ -17,14 +17,12 @@ use crate::table::{DECISION_LOG_PARTITION, Table, await_open};
 use crate::transaction::{FindTable, LocalCoordinator};
 use crate::write::PartitionGate;
 
-const LOG_TARGET: &str = "tables::tables::commits";
-
 impl Tables {
     /// Writes the rows of committed multi-partition transactions that a crash has interrupted. Call it before any other
     /// read or write. If it fails, all tables are unavailable until a retry by [`Tables::housekeep`] succeeds.
     pub async fn recover(&self) {
         if let Err(error) = self.try_to_recover().await {
-            tracing::error!(target: LOG_TARGET, %error, "tables are unavailable until committed transactions are recovered");
+            tracing::error!(%error, "tables are unavailable until committed transactions are recovered");
         }
     }
 
@@ -134,7 +132,7 @@ impl Tables {
     pub(super) fn maintain_commits(&self) {
         if self.check_recovered().is_err() {
             if let Err(error) = block_on(self.try_to_recover()) {
-                tracing::debug!(target: LOG_TARGET, %error, "cannot recover multi-partition transactions yet");
+                tracing::debug!(%error, "cannot recover multi-partition transactions yet");
             }
             return;
         }

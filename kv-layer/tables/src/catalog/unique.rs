@@ -13,7 +13,7 @@ use crate::store::{indexes_with_typed_constraints, needs_producer_checks, valida
 pub(super) const REOPEN_BACKOFF: Duration = Duration::from_secs(5);
 
 fn can_open_table(partition: &Partition) -> bool {
-    partition.has_company() || partition.leader_epoch().is_some()
+    partition.may_be_replicated() || partition.leader_epoch().is_some()
 }
 
 impl Tables {

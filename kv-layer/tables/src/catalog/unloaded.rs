@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use consensus::AppendError;
 use node::Partition;
-use node::metadata::decide::{is_table, says_table};
+use node::metadata::decide::{is_table, is_table_config};
 use storage::record_batch::BatchHeader;
 
 use super::Tables;
@@ -46,7 +46,7 @@ impl Tables {
 
     /// Recounts the offsets of the table partitions on this node that are not loaded.
     pub(super) fn recount_unloaded_offsets(&self) {
-        let partitions = self.partitions_with_settings(&self.node.image(), says_table);
+        let partitions = self.partitions_with_settings(&self.node.image(), is_table_config);
         let unloaded = partitions.iter().filter(|partition| !self.is_loaded(partition));
         self.unloaded_offsets
             .store(unloaded.map(|it| offset_count(it)).sum(), Relaxed);

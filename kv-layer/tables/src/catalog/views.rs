@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::Result;
 use node::Partition;
-use node::metadata::decide::says_table;
+use node::metadata::decide::is_table_config;
 use node::metadata::image::ResourceType;
 
 use super::Tables;
@@ -25,10 +25,8 @@ pub struct Freshness {
     /// Allows reading a view that is building, paused or stopped.
     pub stale: bool,
     /// Allows reading a view that is building. For watches, which get the remaining rows later.
-    #[doc(hidden)]
     pub allows_building: bool,
     /// Allows reading a view that is paused. For reads of the view's history.
-    #[doc(hidden)]
     pub allows_paused: bool,
     /// How long to wait for the view to catch up.
     pub timeout: Duration,
@@ -111,10 +109,11 @@ impl Tables {
 
     /// Starts loading a view's source if it is a table, because only a loaded table writes the tombstones of rows with
     /// their own expiry time.
-    #[doc(hidden)]
     pub fn open_for_expiry(&self, partition: &Arc<Partition>) {
         let image = self.node.image();
-        if says_table(image.overrides(ResourceType::Topic, &partition.topic)) && !self.is_in_reopen_backoff(partition) {
+        if is_table_config(image.overrides(ResourceType::Topic, &partition.topic))
+            && !self.is_in_reopen_backoff(partition)
+        {
             // The next pull retries after a failure.
             let _ = self.open(partition, &image);
         }

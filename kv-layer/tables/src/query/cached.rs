@@ -12,7 +12,6 @@ use crate::topic::Topic;
 
 impl Topic {
     /// Whether the rows of these keys are few and small, and can be read without blocking.
-    #[doc(hidden)]
     pub fn are_cached(&self, keys: &[Bytes]) -> bool {
         let Some(local) = self
             .cached_partitions(NeededPartitions::Keys(keys))
@@ -31,7 +30,6 @@ impl Topic {
 
     /// Returns the rows that match a condition on the primary key or an index, in no order. Returns `None` if the candidates are
     /// many or large, or reading them could block.
-    #[doc(hidden)]
     pub async fn cached_matches(&self, find: &Find) -> Result<Option<Vec<KvRow>>> {
         let find = self.typed(find);
         let Plan::Index(index, lookup) = Plan::choose(&find, self, false) else {

@@ -12,8 +12,6 @@ use super::full_text::TextPlan;
 use crate::store::{UniqueState, checksum};
 use crate::topic::{Rows, Topic, is_in_key};
 
-const LOG_TARGET: &str = "tables::find::plan";
-
 /// The maximum table size for a full scan, unless the query sets `scan`.
 pub(super) const MAX_FULL_SCAN_ROWS: u64 = 100_000;
 /// From this table size on, a full scan logs the missing index, as an early warning of [`MAX_FULL_SCAN_ROWS`].
@@ -215,7 +213,7 @@ fn warn_missing_index_once(topic: &str, fields: &str) {
     static LOGGED_WARNINGS: Mutex<LoggedWarnings> = Mutex::new(LoggedWarnings(BTreeSet::new()));
     let mut warned = LOGGED_WARNINGS.lock().unwrap_or_else(PoisonError::into_inner);
     if !fields.is_empty() && warned.insert_if_new(topic, fields) {
-        tracing::warn!(target: LOG_TARGET,
+        tracing::warn!(
             topic,
             fields,
             "query scans the whole table; add an index, or it will fail above {MAX_FULL_SCAN_ROWS} rows"
@@ -257,7 +255,7 @@ pub(super) async fn explain(find: &Find, topic: &Topic, is_page: bool) -> Result
         Err(Error::NeedsIndex { .. }) => format!("; rejected without scan: more than {MAX_FULL_SCAN_ROWS} rows"),
         _ => String::new(),
     };
-    let looked_up = |index: &Index, lookup: &Lookup| {
+    let apply_lookup = |index: &Index, lookup: &Lookup| {
         let fields = index.fields()[..lookup.fields].iter().map(ToString::to_string);
         fields.collect::<Vec<_>>().join(" and ")
     };
@@ -265,11 +263,11 @@ pub(super) async fn explain(find: &Find, topic: &Topic, is_page: bool) -> Result
     text += &match (plan, find.limit.filter(|_| is_key_ordered(find))) {
         (Plan::Key(_), _) => "\nreads the row of its key".to_owned(),
         (Plan::Index(index, lookup), _) => {
-            let fields = looked_up(&index, &lookup);
+            let fields = apply_lookup(&index, &lookup);
             format!("\nindex {}: looks up {fields}{sorts}", describe(&index))
         }
         (Plan::InOrder(IndexOrder { index, lookup, .. }), _) => {
-            let fields = looked_up(&index, &lookup);
+            let fields = apply_lookup(&index, &lookup);
             let known = match fields.is_empty() {
                 true => String::new(),
                 false => format!("looks up {fields}, and "),

@@ -78,7 +78,7 @@ impl Cluster {
                 return receiver.await.map_err(|_| RpcError::NotAnswered);
             }
             match request.encode() {
-                Ok(bytes) => Ok(Response::decode(&self.network.ask(node, bytes).await?)),
+                Ok(bytes) => Ok(Response::decode(&self.network.request(node, bytes).await?)),
                 Err(error) => Ok(Err(error)),
             }
         };

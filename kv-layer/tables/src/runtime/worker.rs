@@ -12,8 +12,6 @@ use tokio::sync::oneshot;
 
 use super::{Task, spawn_error, spawn_thread};
 
-const LOG_TARGET: &str = "tables::worker";
-
 /// A handle to the thread, which starts with the first task.
 #[derive(Default)]
 pub(crate) struct Worker(Mutex<Option<UnboundedSender<Task>>>);
@@ -31,9 +29,7 @@ impl Worker {
         };
         let work = AssertUnwindSafe(work).catch_unwind().map(|done| {
             if done.is_err() {
-                tracing::error!(target: LOG_TARGET,
-                    "a transaction panicked; if it was committed, the next start completes it"
-                );
+                tracing::error!("a transaction panicked; if it was committed, the next start completes it");
             }
         });
         self.spawn(Box::pin(work))?;

@@ -68,7 +68,7 @@ pub(crate) struct Value<'r> {
 
 /// Whether a record's `expires` header is absent or an integer. A value below [`model::MIN_EXPIRY_MS`] is accepted, but
 /// does not expire the row.
-pub fn says_end(headers: &[RecordHeader]) -> bool {
+pub fn has_valid_expiry(headers: &[RecordHeader]) -> bool {
     let expires = headers.iter().rfind(|header| header.key == EXPIRES_HEADER);
     let is_number = |value: &[u8]| str::from_utf8(value).is_ok_and(|text| text.trim().parse::<i64>().is_ok());
     expires.is_none_or(|header| header.value.as_deref().is_some_and(is_number))

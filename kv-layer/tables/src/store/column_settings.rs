@@ -2,14 +2,14 @@
 
 use model::columns::{Columns, SETTING};
 use model::{Error, Result, Values};
-use node::metadata::decide::says_table;
+use node::metadata::decide::is_table_config;
 use node::metadata::image::Overrides;
 
 use super::{Layout, VIEW_SETTING};
 
 pub(super) fn check_columns(overrides: &Overrides) -> Result<()> {
     let columns: Columns = overrides.get(SETTING).map_or("", String::as_str).parse()?;
-    if columns.is_empty() || !says_table(overrides) {
+    if columns.is_empty() || !is_table_config(overrides) {
         return Ok(());
     }
     let layout = Layout::from_settings(overrides);

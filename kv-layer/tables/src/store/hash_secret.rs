@@ -8,8 +8,6 @@ use storage::disk::{read_file, replace_file};
 
 use super::SECRET_LEN;
 
-const LOG_TARGET: &str = "tables::secret";
-
 const SECRET_FILE_NAME: &str = "tables.secret";
 
 /// Loads the node's secret, or creates it on the first call. Must not be called concurrently.
@@ -27,7 +25,7 @@ pub(crate) fn load_secret(node: &Node) -> [u8; SECRET_LEN] {
         Err(error) => Err(error),
     };
     if let Err(error) = saved {
-        tracing::debug!(target: LOG_TARGET, %error, "cannot read or save the hash secret; scan cursors will not survive a restart");
+        tracing::debug!(%error, "cannot read or save the hash secret; scan cursors will not survive a restart");
     }
     secret
 }

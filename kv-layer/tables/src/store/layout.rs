@@ -3,7 +3,7 @@
 use std::fmt;
 
 use model::{KeyFormat, KeyPartitioner, Partitioner, Picker, SkipReason, Values};
-use node::metadata::decide::{Refusal, RefusalKind, says_table};
+use node::metadata::decide::{Refusal, RefusalKind, is_table_config};
 use node::metadata::image::{Image, Overrides, ResourceType};
 
 use super::has_schema_header;
@@ -143,7 +143,7 @@ impl fmt::Display for Layout {
 pub fn check_change(current: &Overrides, new: &Overrides) -> Result<(), Refusal> {
     check_table_only_settings(current, new)?;
     let (was, is) = (Layout::from_settings(current), Layout::from_settings(new));
-    if !says_table(current) || !says_table(new) || was == is {
+    if !is_table_config(current) || !is_table_config(new) || was == is {
         return Ok(());
     }
     let message = format!(

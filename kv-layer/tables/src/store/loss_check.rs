@@ -9,7 +9,7 @@ use std::hash::{BuildHasher, RandomState};
 
 use model::columns::{self, Audit, Columns};
 use model::{KeyPartitioner, expiry_of_header};
-use node::metadata::decide::says_table;
+use node::metadata::decide::is_table_config;
 use node::metadata::image::{Image, Overrides, ResourceType};
 use storage::record_batch::Record;
 
@@ -71,13 +71,13 @@ impl LossCheck {
         let ttl_ms = |of: &Overrides| of.get(TTL_SETTING)?.trim().parse::<i64>().ok().filter(|ms| *ms > 0);
         let (old_ttl_ms, new_ttl_ms) = (ttl_ms(current), ttl_ms(settings));
         let is_lowered = new_ttl_ms.is_some_and(|new| old_ttl_ms.is_none_or(|old| new < old));
-        let is_new_table = !says_table(current);
+        let is_new_table = !is_table_config(current);
         let columns = match current.get(columns::SETTING) == settings.get(columns::SETTING) && !is_new_table {
             true => None,
             false => enforced_columns(settings)
                 .and_then(|new| Audit::of_change(&enforced_columns(current).unwrap_or_default(), &new)),
         };
-        if !says_table(settings) || !(is_new_table || is_lowered || columns.is_some()) {
+        if !is_table_config(settings) || !(is_new_table || is_lowered || columns.is_some()) {
             return None;
         }
         // A table that was disabled to change its format keeps its TTLs, so only rows that have expired meanwhile count.
@@ -317,7 +317,7 @@ impl fmt::Display for ProblemKeys {
 /// The columns that a table with these settings enforces. Schemas replace them, and a view cannot reject its source's records.
 fn enforced_columns(settings: &Overrides) -> Option<Columns> {
     let columns: Columns = settings.get(columns::SETTING)?.parse().ok()?;
-    let checks_rows = says_table(settings) && !uses_schema(settings) && !settings.contains_key(VIEW_SETTING);
+    let checks_rows = is_table_config(settings) && !uses_schema(settings) && !settings.contains_key(VIEW_SETTING);
     (checks_rows && columns.is_enforced()).then_some(columns)
 }
 

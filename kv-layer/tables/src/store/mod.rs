@@ -34,7 +34,7 @@ mod write_queue;
 
 pub(crate) use append_cache::AppendCache;
 pub(crate) use batch_cache::{BatchCache, CacheOwner, DecompressedBatch, decompress_records};
-pub use batches::says_end;
+pub use batches::has_valid_expiry;
 pub(crate) use batches::{
     READ_BYTES, Value, expiry_of, for_each_batch, for_each_key, parse_expiry, read_batches, read_committed, read_log,
     read_stable, read_up_to,

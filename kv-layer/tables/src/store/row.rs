@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use bytes::Bytes;
 use model::{Error, KvRow, Revision};
 use storage::disk::{DiskFile, read_exact_at};
-use storage::record_batch::LoneRecord;
+use storage::record_batch::SingleRecord;
 
 use super::batches::parse_expiry;
 use super::expiry::EXPIRES_HEADER;
@@ -77,7 +77,7 @@ fn parse_row(
     is_match: impl Fn(&[u8]) -> bool,
     keep: impl Fn(&[u8]) -> Bytes,
 ) -> Option<Row> {
-    let record = LoneRecord::read(record, EXPIRES_HEADER).ok()?;
+    let record = SingleRecord::read(record, EXPIRES_HEADER).ok()?;
     let key = record.key.filter(|key| is_match(key))?;
     Some(Row {
         key: keep(key),
@@ -90,7 +90,7 @@ fn parse_row(
 /// Copies a record from the page cache, or else with a blocking read.
 fn read_record_bytes(file: &dyn DiskFile, location: FileLocation, bytes: &mut Vec<u8>) -> Option<()> {
     let position = u64::from(location.position);
-    let mut front = [0; LoneRecord::MIN_LEN];
+    let mut front = [0; SingleRecord::MIN_LEN];
     // The length of a long record is not verified yet, so it is not trusted with an allocation.
     let is_possible = |size: usize| {
         size <= location.len
@@ -98,7 +98,7 @@ fn read_record_bytes(file: &dyn DiskFile, location: FileLocation, bytes: &mut Ve
     };
     file.prefetch(position, location.len);
     if file.copy_resident(&mut front, position)
-        && let Some(size) = LoneRecord::size(&front)
+        && let Some(size) = SingleRecord::size(&front)
         && is_possible(size)
     {
         bytes.resize(size, 0);
@@ -116,7 +116,7 @@ fn read_record_bytes(file: &dyn DiskFile, location: FileLocation, bytes: &mut Ve
             Err(_) => return None,
         }
     }
-    let size = LoneRecord::size(&bytes[..read])?;
+    let size = SingleRecord::size(&bytes[..read])?;
     if size > read {
         if !is_possible(size) {
             return None;

@@ -35,16 +35,14 @@ pub trait Schemas {
     fn row(self: Arc<Self>, topic: &str, value: &[u8]) -> Result<Bytes, SchemaError>;
 
     /// Waits, with a timeout, until this node knows all schemas that are registered so far.
-    fn know_all(self: Arc<Self>);
+    fn await_all_schemas(self: Arc<Self>);
 
     /// Whether this node has read the registry recently enough to rely on [`Schemas::columns`]. If not, it starts to.
-    #[doc(hidden)]
     fn is_recent(self: Arc<Self>) -> bool {
         true
     }
 
     /// The columns of a topic's decoded values, across the versions of its subject that this node knows.
-    #[doc(hidden)]
     fn columns(self: Arc<Self>, _topic: &str) -> Option<Arc<Columns>> {
         None
     }
@@ -123,7 +121,7 @@ impl SchemaCodec {
 
     pub(crate) fn sync_schemas(&self) {
         if let Some(schemas) = self.registry.get() {
-            schemas.clone().know_all();
+            schemas.clone().await_all_schemas();
         }
     }
 

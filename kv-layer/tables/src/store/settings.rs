@@ -1,8 +1,8 @@
 //! The `kv.*` topic settings: how they are read and validated.
 
 use model::{FieldPath, Index, KeyFormat, Result, Values};
-use node::metadata::decide::{Refusal, RefusalKind, says_table};
-use node::metadata::features::{NEEDS_LEVEL_2, knows_kafka_4_4};
+use node::metadata::decide::{Refusal, RefusalKind, is_table_config};
+use node::metadata::features::{NEEDS_LEVEL_2, supports_kafka_4_4};
 use node::metadata::image::{Image, Overrides, ResourceType};
 
 use super::VALUE_FORMAT_SETTING;
@@ -40,7 +40,7 @@ pub(crate) fn needs_producer_checks(overrides: &Overrides) -> bool {
     let is_strict = overrides
         .get(ISOLATION_SETTING)
         .is_some_and(|value| value.trim() == "strict");
-    (is_strict || parse_indexes(overrides).iter().any(Index::is_unique)) && says_table(overrides)
+    (is_strict || parse_indexes(overrides).iter().any(Index::is_unique)) && is_table_config(overrides)
 }
 
 /// Validates the `kv.*` settings of a topic, beyond their types.
@@ -82,7 +82,7 @@ fn refuse<T>(setting: &str, reason: impl std::fmt::Display) -> Result<T, Refusal
 pub fn check_list_indexes(image: &Image, overrides: &Overrides) -> Result<(), Refusal> {
     let has_lists = |index: &Index| index.fields().iter().any(FieldPath::has_lists);
     match parse_indexes(overrides).into_iter().find(has_lists) {
-        Some(index) if !knows_kafka_4_4(image) => {
+        Some(index) if !supports_kafka_4_4(image) => {
             refuse(INDEXES_SETTING, format!("{index} has [], and {NEEDS_LEVEL_2}"))
         }
         _ => Ok(()),
@@ -97,7 +97,7 @@ fn is_plain_index(index: &Index) -> bool {
 /// Rejects a unique index on a table with several partitions, which earlier releases would misinterpret.
 pub fn check_partitions(overrides: &Overrides, partitions: usize) -> Result<(), Refusal> {
     let unique = parse_indexes(overrides).into_iter().find(Index::is_unique);
-    match unique.filter(|_| partitions > 1 && says_table(overrides)) {
+    match unique.filter(|_| partitions > 1 && is_table_config(overrides)) {
         None => Ok(()),
         Some(index) => refuse(
             INDEXES_SETTING,

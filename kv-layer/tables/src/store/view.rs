@@ -6,7 +6,6 @@ use node::metadata::image::{Image, Overrides, ResourceType};
 /// The topic setting that holds a view's definition.
 pub const VIEW_SETTING: &str = "weir.view";
 /// The topic settings that hold the principal and the address of a view's owner.
-#[doc(hidden)]
 pub const VIEW_OWNER_SETTINGS: [&str; 2] = ["weir.view.owner", "weir.view.owner.host"];
 /// The key of the tombstone that ends each batch of a view.
 pub const VIEW_CHECKPOINT_KEY: &[u8] = b"__weir_checkpoint";
@@ -30,7 +29,6 @@ pub fn view_is_read_only(topic: &str) -> String {
 
 /// Redacts a view's stop reason for a user without permission to read its source. Reasons written by earlier releases
 /// quote the invalid record.
-#[doc(hidden)]
 pub fn redact_view_reason(reason: &str) -> &str {
     const INVALID_RECORD_MARKER: &str = ": invalid record";
     reason

@@ -20,7 +20,6 @@ use crate::store::{
     read_log,
 };
 
-const LOG_TARGET: &str = "tables::apply";
 /// The number of keys whose keydir slots are prefetched together. For fewer, locking all shards does not pay off.
 const KEYS_PER_PREFETCH: usize = if cfg!(test) { 2 } else { 128 };
 
@@ -219,7 +218,7 @@ impl Table {
     pub(crate) fn on_compacted(&self, new: &Arc<Segment>, old: &[Arc<Segment>]) {
         let (new, old) = (new.clone(), old.to_vec());
         self.cleaned.lock().push_back(SegmentSwap { new, old, position: 0 });
-        self.catch_up.ask();
+        self.catch_up.schedule();
     }
 
     /// Updates the positions of records that compaction has moved, one chunk per call because the thread is shared.
@@ -234,11 +233,11 @@ impl Table {
         match self.relocate_chunk(&mut cleaned) {
             Ok(true) => {
                 self.cleaned.lock().push_front(cleaned);
-                return self.catch_up.ask();
+                return self.catch_up.schedule();
             }
             Ok(false) => {}
             Err(error) => {
-                tracing::debug!(target: LOG_TARGET, partition = %self.partition, %error, "cannot read a compacted segment");
+                tracing::debug!(partition = %self.partition, %error, "cannot read a compacted segment");
             }
         }
         let _applying = self.applying.lock();
@@ -246,10 +245,10 @@ impl Table {
         // If a key's latest record is not applied yet, its slot may still point to an earlier record that was removed.
         let left = self.keydir.clear_positions(&numbers);
         if left > 0 {
-            tracing::debug!(target: LOG_TARGET, partition = %self.partition, left, "rows lost their file position; reads are slower until they are rewritten");
+            tracing::debug!(partition = %self.partition, left, "rows lost their file position; reads are slower until they are rewritten");
         }
         self.files.remove(&numbers);
-        self.catch_up.ask();
+        self.catch_up.schedule();
     }
 
     /// Frees the decompressed batches of the segments that `new` has replaced.

@@ -23,7 +23,7 @@ pub(crate) const DECISION_LOG_PARTITION: GroupId = GroupId::new(Uuid::from_bytes
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RpcError {
     /// The request was certainly not delivered.
-    NotAsked,
+    NotDelivered,
     /// The request may have been delivered.
     NotAnswered,
 }
@@ -31,7 +31,7 @@ pub enum RpcError {
 /// The transport and runtime that tables need in a cluster.
 pub trait Network: Send + Sync {
     /// Sends a request to another node's [`Tables::answer`], at most once. The future may never complete.
-    fn ask(&self, node: i32, request: Bytes) -> Task<Result<Bytes, RpcError>>;
+    fn request(&self, node: i32, request: Bytes) -> Task<Result<Bytes, RpcError>>;
 
     /// Sleeps for `ms` milliseconds. Works on any executor.
     fn pause(&self, ms: u64) -> Task;
@@ -134,7 +134,7 @@ pub(crate) async fn await_metadata(node: &Node, metadata: &Partition) {
 /// The node that leads a partition, as far as this node knows.
 pub(crate) fn leader_of(node: &Node, topic: &Topic, partition: i32) -> Option<i32> {
     if let Some(here) = node.topics().partition_by_id(topic.id, partition) {
-        let alone = (!here.has_company()).then(|| node.meta().node_id);
+        let alone = (!here.may_be_replicated()).then(|| node.meta().node_id);
         let known = || here.known_leader().map(|(leader, _)| leader);
         let announced = || here.led_elsewhere().map(|known| known.node_id);
         return alone.or_else(known).or_else(announced);

@@ -27,7 +27,7 @@ impl Table {
     pub(crate) async fn await_commit(&self, end: BatchEnd) -> Result<()> {
         match self.partition.committed(end).await {
             Ok(Committed::Yes) => Ok(()),
-            Ok(Committed::Overruled) => Err(self.leader_changed_error()),
+            Ok(Committed::Overwritten) => Err(self.leader_changed_error()),
             Ok(Committed::Unknown) => Err(self.in_doubt_error()),
             _ => Err(self.out_of_service_error()),
         }

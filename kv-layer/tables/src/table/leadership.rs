@@ -21,7 +21,6 @@ use crate::store::Blocked;
 
 pub(crate) const NO_EPOCH: i64 = -1;
 /// Ends the error for a write that is refused because of `min.insync.replicas`.
-#[doc(hidden)]
 pub const TOO_FEW_REPLICAS: &str = "has too few in-sync replicas: retry";
 
 pub(crate) fn replica_removed_error(partition: &Partition) -> Error {
@@ -31,7 +30,7 @@ pub(crate) fn replica_removed_error(partition: &Partition) -> Error {
 impl Table {
     /// Whether other nodes have replicas and can become the leader.
     pub(crate) fn is_replicated(&self) -> bool {
-        self.partition.has_company()
+        self.partition.may_be_replicated()
     }
 
     /// Whether this node is the leader, and its pending window belongs to the current epoch.

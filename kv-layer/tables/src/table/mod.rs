@@ -33,7 +33,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use model::columns::Columns;
 use model::{Error, Result};
-use node::{Errand, Node, Partition};
+use node::{BackgroundTask, Node, Partition};
 use parking_lot::Mutex;
 use storage::log::LogReader;
 
@@ -118,7 +118,7 @@ pub struct Table {
     /// The number of writers that wait for a commit and will then apply it.
     pub(crate) writers: AtomicUsize,
     /// The background task that applies records for which no writer waits.
-    pub(crate) catch_up: Arc<Errand>,
+    pub(crate) catch_up: Arc<BackgroundTask>,
     pub(crate) max_decompressed: usize,
     pub(crate) layout: Layout,
     /// Whether the table is a materialized view, to which only [`Table::append_to_view`] writes.
@@ -292,7 +292,7 @@ impl Table {
     pub(crate) fn on_commit(&self) {
         self.transactions.wake();
         if self.writers.load(Ordering::Acquire) == 0 {
-            self.catch_up.ask();
+            self.catch_up.schedule();
         }
     }
 }

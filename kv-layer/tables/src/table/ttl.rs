@@ -14,8 +14,6 @@ use super::Table;
 use crate::store::TTL_SETTING;
 use crate::store::{KeyHash, RecordKind, Row, expiry_of, for_each_batch, read_log, unavailable};
 
-const LOG_TARGET: &str = "tables::ttl";
-
 /// The key prefixes of the elements and markers of Redis collections. They are exempt, because a collection expires as
 /// a whole, with its head row.
 const COLLECTION_PREFIXES: [&[u8]; 2] = [b"\0c:weir:", b"\0m:weir:"];
@@ -62,7 +60,7 @@ impl Table {
             self.expiries.set_offsets_missing_write_times(0..self.applied_offset());
         }
         let more = self.load_next_write_times().inspect_err(|error| {
-            tracing::warn!(target: LOG_TARGET, partition = %self.partition, %error, "cannot read the log; {TTL_SETTING} does not apply yet");
+            tracing::warn!(partition = %self.partition, %error, "cannot read the log; {TTL_SETTING} does not apply yet");
         });
         more.unwrap_or(false)
     }

@@ -136,7 +136,7 @@ fn run(seed: u64, _verbose: bool) -> u64 {
                 }
             }
             78..88 => _ = abandoned.insert(pending.remove(client).0, env.table.reader.end_offset()),
-            88..99 => _ = env.node.go_on(),
+            88..99 => _ = env.node.run_once(),
             _ => {
                 pending.clear();
                 drop(env);

@@ -53,12 +53,12 @@ impl Schemas for Registry {
     fn row(self: Arc<Self>, topic: &str, value: &[u8]) -> Result<Bytes, SchemaError> {
         let decode = || self.clone().row_at_once(self.clone().latest_id(topic), value);
         if decode().is_none() {
-            self.clone().know_all();
+            self.clone().await_all_schemas();
         }
         decode().ok_or(SchemaError::Away("away".to_owned()))
     }
 
-    fn know_all(self: Arc<Self>) {
+    fn await_all_schemas(self: Arc<Self>) {
         if !self.is_down.load(Relaxed) {
             self.known.store(self.registered.load(Relaxed), Relaxed);
         }

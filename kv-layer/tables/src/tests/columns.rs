@@ -105,7 +105,7 @@ impl Broker {
         loop {
             match future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
                 Poll::Ready(result) => return result.unwrap(),
-                Poll::Pending if self.tables.node.go_on() => {}
+                Poll::Pending if self.tables.node.run_once() => {}
                 Poll::Pending => std::thread::yield_now(),
             }
         }

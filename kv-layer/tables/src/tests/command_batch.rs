@@ -92,7 +92,7 @@ impl Bank {
                 }
                 0..75 => self.submit_one(&env),
                 75..85 => self.acknowledge_one(&env),
-                85..90 => drop(env.node.go_on()),
+                85..90 => drop(env.node.run_once()),
                 90..97 => self.check(&env),
                 _ => {
                     // A power cut: the batches in flight get no response.
@@ -198,7 +198,7 @@ fn concurrent_command_batches_preserve_total_balance() {
 
 #[test]
 fn detects_planted_bug_that_skips_read_validation() {
-    plant(Some(Bug::TurnRestsOnNothing));
+    plant(Some(Bug::BatchReadsUnchecked));
     let caught = (0..SEEDS_TO_CATCH).find(|seed| catch_unwind(|| Bank::new(*seed).run()).is_err());
     plant(None);
     println!("found with seed {}", caught.expect("the planted bug was not detected"));

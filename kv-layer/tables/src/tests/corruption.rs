@@ -57,7 +57,7 @@ impl World {
         let bytes = batch.build();
         let batch = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
         self.env.node.append(&self.env.table.partition, &batch).unwrap();
-        while self.env.node.go_on() {}
+        while self.env.node.run_once() {}
     }
 
     /// The segment, position and header of each batch.
@@ -187,7 +187,7 @@ fn run(seed: u64, _: bool) -> u64 {
     (0..20).for_each(|_| world.produce());
     if compacts {
         compact(&world.env.node);
-        while !lags && world.env.node.go_on() {}
+        while !lags && world.env.node.run_once() {}
     }
     if seed % READS == 6 {
         set_lag(&world.env, 60_000);
@@ -199,7 +199,7 @@ fn run(seed: u64, _: bool) -> u64 {
     }
     while lists_first && world.env.table.write_key_list_step(true) {}
     world.flip();
-    while world.env.node.go_on() {}
+    while world.env.node.run_once() {}
     while lists_after && world.env.table.write_key_list_step(true) {}
     if restarts {
         world.env.node.stop();

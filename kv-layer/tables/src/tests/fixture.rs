@@ -17,7 +17,7 @@ use crate::catalog::definition::TableAdmin;
 use crate::store::IndexKind;
 use crate::{
     Definition, Layout, Memory, OnlyIf, Outcome, SECRET_LEN, Search, Setup, Table, TableSpec, Values, Write,
-    register_alone,
+    register_standalone,
 };
 
 pub(crate) const TOPIC: &str = "t";
@@ -137,7 +137,7 @@ impl TestEnv {
         let bytes = batch.build();
         let batch = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
         let appended = self.node.append(&self.table.partition, &batch);
-        while self.node.go_on() {}
+        while self.node.run_once() {}
         appended
     }
 }
@@ -165,8 +165,8 @@ impl TestHost {
     pub(crate) fn start(disk: &SimulatedDisk, clock: &Arc<TestClock>) -> TestHost {
         let config = NodeConfig::new(Settings::default()).unwrap();
         let node = open_node(disk, clock, 1, &config);
-        register_alone(&node).unwrap();
-        while node.go_on() {}
+        register_standalone(&node).unwrap();
+        while node.run_once() {}
         let admin = TableAdmin::new(1, config.settings().clone());
         TestHost { node, admin }
     }
@@ -265,7 +265,7 @@ pub(crate) fn wait_while<T>(node: &Node, future: impl Future<Output = T>, mut be
             return value;
         }
         between();
-        node.go_on();
+        node.run_once();
     }
     panic!("the future never completed");
 }

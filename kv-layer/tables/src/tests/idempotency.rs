@@ -71,7 +71,7 @@ fn run(seed: u64, verbose: bool) -> u64 {
                         break;
                     }
                     if random.random_bool(0.5) {
-                        env.node.go_on();
+                        env.node.run_once();
                     }
                 }
             }

@@ -139,7 +139,7 @@ impl World {
                     self.end_transaction(&env, producer);
                 }
                 45..53 => self.write(&env),
-                53..65 => drop(env.node.go_on()),
+                53..65 => drop(env.node.run_once()),
                 65..80 => self.check_get(&env),
                 80..84 => self.check_scan(&env),
                 84..88 => self.check_watch(&env),
@@ -428,9 +428,9 @@ fn transaction_ends_although_compaction_has_removed_its_marker() {
     for _ in 0..4 {
         (2..20).for_each(|key| _ = produce(&env, None, &row(key)).unwrap());
         clock.advance(2 * DELETE_RETENTION_MS);
-        while env.node.go_on() {}
+        while env.node.run_once() {}
         env.node.housekeep();
-        while env.node.go_on() {}
+        while env.node.run_once() {}
         compact(&env.node);
     }
     assert_eq!(offset_of(&env, 1), None);
@@ -563,7 +563,7 @@ fn a_unique_index_waits_for_open_transactions_and_refuses_new_ones() {
     let mut tended = pin!(env.table.maintain_unique_indexes());
     for _ in 0..20 {
         assert!(poll(tended.as_mut()).is_pending());
-        env.node.go_on();
+        env.node.run_once();
     }
     assert!(matches!(
         produce(&env, Some(1), &row(3)),

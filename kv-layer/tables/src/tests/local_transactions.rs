@@ -160,7 +160,7 @@ impl World {
             match self.random.random_range(0..100) {
                 0..30 if self.clients.len() < MAX_CLIENTS => self.start_client(&env),
                 0..80 => self.poll_client(),
-                80..94 => drop(env.host.node.go_on()),
+                80..94 => drop(env.host.node.run_once()),
                 94 => self.clean(&env),
                 95 | 96 => {
                     self.clock.advance(500);
@@ -178,7 +178,7 @@ impl World {
             }
             assert!(turn < MAX_POLLS, "a client never finished");
             self.poll_client();
-            env.host.node.go_on();
+            env.host.node.run_once();
         }
         self.read_logs(&env);
         let operations = self.recorder.operations.borrow();
@@ -625,7 +625,7 @@ fn reopened_partition_holds_back_compaction_until_the_decision_is_deleted() {
         (false, 0)
     );
     for _ in 0..3 {
-        while node.go_on() {}
+        while node.run_once() {}
         env.housekeep();
     }
     assert_eq!(partition.uncleaned_from(), i64::MAX);

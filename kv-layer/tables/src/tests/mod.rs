@@ -103,7 +103,7 @@ fn detects_planted_multi_table_transaction_bugs() {
     let bugs = [
         Bug::HeldRowRead,
         Bug::HeldRowWritten,
-        Bug::HeldRowNotSought,
+        Bug::LockedRowNotSearched,
         Bug::SearchRestsOnNothing,
         Bug::DecidedOnUncommitted,
         Bug::DecisionCarriedOutTwice,

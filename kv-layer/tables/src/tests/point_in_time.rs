@@ -47,7 +47,7 @@ pub(super) fn set_lag(env: &TestEnv, lag_ms: i64) {
     let tables = Tables::new(env.node.clone(), &NodeConfig::new(Settings::default()).unwrap());
     let change = crate::Definition::Alter(vec![("min.compaction.lag.ms".to_owned(), lag_ms.to_string())]);
     wait(&env.node, tables.change_definition(TOPIC, &change)).unwrap();
-    while env.node.go_on() {}
+    while env.node.run_once() {}
 }
 
 fn put(env: &TestEnv, keys: impl IntoIterator<Item = u8>) {
@@ -228,7 +228,7 @@ fn earlier_compaction_lags_survive_metadata_log_trimming() {
     for _ in 0..10 {
         clock.advance(1_000);
         env.node.housekeep();
-        while env.node.go_on() {}
+        while env.node.run_once() {}
     }
     assert!(env.node.metadata_partition().reader().segments()[0].base_offset() >= lags_end);
     let check = |env: &TestEnv| {

@@ -46,7 +46,7 @@ fn set_enabled(topic: &str, is_enabled: bool) -> Record {
 
 fn commit(env: &TestEnv, records: Vec<Record>) {
     env.node.propose(|_| Decision { records, response: () }).unwrap();
-    while env.node.go_on() {}
+    while env.node.run_once() {}
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn a_watch_that_races_a_deletion_does_not_create_the_table() {
     delete(&env);
     let watch = wait(&env.node, topic.watch_existing(&From::Now, b""));
     assert!(watch.unwrap().is_none());
-    while env.node.go_on() {}
+    while env.node.run_once() {}
     assert!(env.node.image().topic(TOPIC).is_none());
 }
 
@@ -113,7 +113,7 @@ fn table_recreated_in_one_metadata_batch_gets_its_own_layout() {
         records.push(Record::config(ResourceType::Topic, STRICT, name, Some(value)));
     }
     env.node.propose(|_| Decision { records, response: () }).unwrap();
-    while env.node.go_on() {}
+    while env.node.run_once() {}
 
     let counts = Vec::from_iter(tables.opened.read().values().map(|it| it.layout.partitions));
     assert_eq!(counts, [3, 3, 3], "a strict table is opened without a request");
@@ -140,7 +140,7 @@ fn table_forgets_rows_below_a_new_log_start() {
     let (env, tables) = with_catalog(TOPIC);
     env.write_number(1, Some(1));
     env.write_number(2, Some(2));
-    while env.node.go_on() {}
+    while env.node.run_once() {}
     let partition = &env.table.partition;
     let load = || crate::block_on(tables.load_partition(partition)).unwrap();
     let before = load();

@@ -25,7 +25,7 @@ fn finish<T>(node: &Node, future: impl Future<Output = T>) -> T {
         if let Poll::Ready(value) = future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
             return value;
         }
-        node.go_on();
+        node.run_once();
         std::thread::yield_now();
     }
 }
@@ -51,7 +51,7 @@ fn make_table(node: &Node) {
         ));
     }
     node.propose(|_| Decision { records, response: () }).unwrap();
-    while node.go_on() {}
+    while node.run_once() {}
 }
 
 #[test]

@@ -11,7 +11,6 @@ use crate::store::{all_forms, columns_of, enforced_columns};
 
 impl Topic {
     /// The table's declared columns, or else those from [`Topic::use_registry_columns`].
-    #[doc(hidden)]
     pub fn columns(&self) -> Option<Arc<Columns>> {
         columns_of(&self.tables.node.image(), &self.name).or_else(|| self.registry_columns.clone())
     }
@@ -23,7 +22,6 @@ impl Topic {
 
     /// Makes this handle compare by the types that the node now knows from the registry, and returns whether those are recent.
     /// `None` if the table does not take its types from there.
-    #[doc(hidden)]
     pub fn use_registry_columns(&mut self) -> Option<bool> {
         let (codec, image) = (self.tables.schema_codec(&self.name)?, self.tables.node.image());
         columns_of(&image, &self.name).is_none().then(|| {
@@ -34,7 +32,6 @@ impl Topic {
     }
 
     /// Binds a query to the declared columns. Every query method does this itself, except [`Topic::matches`].
-    #[doc(hidden)]
     pub fn typed<'f>(&self, find: &'f Find) -> Cow<'f, Find> {
         self.columns()
             .map_or(Cow::Borrowed(find), |columns| Cow::Owned(find.clone().typed(&columns)))

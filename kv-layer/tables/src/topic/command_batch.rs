@@ -160,7 +160,7 @@ impl Topic {
 
     /// Starts a batch that [spans partitions](Tables::lie_apart) of a cluster. It reads from a
     /// [snapshot](Topic::moment); other keys return [`BatchPause::Cold`].
-    pub async fn turn_apart(&self, snapshot: Snapshot) -> Result<CommandBatch> {
+    pub async fn distributed_batch(&self, snapshot: Snapshot) -> Result<CommandBatch> {
         let tables = self.local_partitions(NeededPartitions::Keys(&[])).await?;
         let batch = self.new_batch(tables, false, false).wide();
         Ok(CommandBatch {
@@ -170,7 +170,7 @@ impl Topic {
     }
 
     /// Whether the topic is replicated, so that other nodes may write to it.
-    pub fn has_company(&self) -> bool {
+    pub fn may_be_replicated(&self) -> bool {
         let found = self.cached.lock().clone();
         found.is_some_and(|local| local.opened_tables().any(|(_, table)| table.is_replicated()))
     }
@@ -239,7 +239,6 @@ impl Topic {
     }
 
     /// Releases the tables kept for [`Topic::settle_all`]. No reply may depend on the uncommitted rows read so far.
-    #[doc(hidden)]
     pub fn discard_dirty_reads(&self) {
         self.dirty_reads.lock().clear();
     }
@@ -335,7 +334,7 @@ impl CommandBatch {
     }
 
     /// Whether a row was returned without being added to the read set.
-    pub fn has_told(&self) -> bool {
+    pub fn has_untracked_reads(&self) -> bool {
         self.has_unvalidated
     }
 

@@ -73,7 +73,7 @@ impl Topic {
     /// `None` if the topic does not exist.
     pub(super) async fn placement(&self) -> Result<Option<Placement>> {
         if self.tables.topic_id_of(&self.name).is_none() {
-            self.tables.know_newest().await?;
+            self.tables.await_latest_metadata().await?;
         }
         let layout = self.tables.layout_of(&self.name)?;
         Ok(layout.map(|(topic_id, layout)| Placement { topic_id, layout }))

@@ -103,7 +103,6 @@ impl Topic {
 
     /// Lets the catalog take removed tables out of this handle's cache. Uncommitted rows must then be read only in
     /// [command batches](Topic::turn), which keep their tables for [`Topic::settle_all`].
-    #[doc(hidden)]
     pub fn long_lived(self) -> Self {
         self.tables.caches.register(&self.cached);
         self
@@ -345,7 +344,6 @@ impl Topic {
     }
 
     /// A number that grows with every record, and includes all acknowledged writes.
-    #[doc(hidden)]
     pub async fn version(&self) -> Result<u64> {
         let tables = self.readable_tables().await?;
         Ok(tables

@@ -165,7 +165,7 @@ impl Table {
         self.check_not_held(queued.keys().filter(|_| waits))?;
         // A re-elected leader must verify its unique indexes before it relies on them.
         let writes_rows = || queued.writes.iter().any(|write| write.value.is_some());
-        if self.partition.has_company() && writes_rows() && self.uniques.why_blocked().is_some() {
+        if self.partition.may_be_replicated() && writes_rows() && self.uniques.why_blocked().is_some() {
             return Err(Blocked::Retry);
         }
         self.check_unlocked(queued.keys(), unique)?;

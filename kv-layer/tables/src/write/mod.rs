@@ -180,7 +180,7 @@ impl Table {
                     match commit.done().await {
                         Committed::Yes => {}
                         Committed::Never => return Err(table.out_of_service_error()),
-                        Committed::Overruled => return Err(table.leader_changed_error()),
+                        Committed::Overwritten => return Err(table.leader_changed_error()),
                         Committed::Unknown => return Err(table.in_doubt_error()),
                     }
                 }

@@ -38,7 +38,7 @@ impl Follower for PartitionGate {
 
     fn leads(&self, _epoch: Option<i32>) {
         if let Some(table) = self.0.upgrade() {
-            table.catch_up.ask();
+            table.catch_up.schedule();
             table.transactions.wake();
         }
     }

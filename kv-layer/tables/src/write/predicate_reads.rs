@@ -109,7 +109,7 @@ impl Table {
         let max_bytes = searches.max_bytes_per_step();
         let is_phantom = |key: &Bytes, value: &[u8]| searches.is_phantom(i64::MAX, key, value);
         if let Some((lock, is_certain)) = self.locks.find_lock_by_value(max_bytes, is_phantom)
-            && !Bug::HeldRowNotSought.is_planted()
+            && !Bug::LockedRowNotSearched.is_planted()
         {
             let locked = Blocked::Lock(lock);
             return Err(if is_certain { locked } else { or_timeout(locked) });

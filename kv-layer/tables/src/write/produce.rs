@@ -67,7 +67,7 @@ impl Table {
             _ => AppendError::NotReady,
         })?;
         if let Some(bytes) = self.backlog_bytes_if_over_limit() {
-            self.catch_up.ask();
+            self.catch_up.schedule();
             return Err(AppendError::Backlog { bytes: bytes as u64 });
         }
         let unique = self.uniques.refresh_unique_keys(&unique, values());

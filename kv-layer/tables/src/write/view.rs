@@ -22,7 +22,6 @@ impl Table {
     }
 
     /// The value of a view's state record, which is not in the keydir.
-    #[doc(hidden)]
     pub fn view_state_at(&self, offset: i64) -> Result<Option<Bytes>> {
         Ok(self.record_at(offset)?.and_then(|record| record.value))
     }

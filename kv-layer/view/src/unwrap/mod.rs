@@ -21,7 +21,6 @@ mod tests;
 use std::borrow::Cow;
 
 use crate::decoder::SourceEvent;
-#[doc(hidden)]
 pub use columns::registered_columns;
 pub(crate) use envelope::split as split_envelope;
 pub(crate) use event::{CHANGE_MARKS, DELETED_FIELD, Unwrapper, is_flattened_change, is_marked_deleted};

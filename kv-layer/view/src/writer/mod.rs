@@ -93,7 +93,6 @@ impl Writer {
     }
 
     /// Sets the view partition. In a view that retracts, each one gets every change and keeps only its own rows.
-    #[doc(hidden)]
     #[must_use]
     pub fn for_partition(self, view_partition: i32) -> Self {
         Writer { view_partition, ..self }
@@ -101,7 +100,6 @@ impl Writer {
 
     /// Reads source partitions without a position from offset 0, so that the view stops instead of being built from only the
     /// remaining records. For a change stream, and for a log that was restored or recovered and may have lost rows.
-    #[doc(hidden)]
     pub fn require_whole_source(&mut self) {
         let unread = self.draft.positions.iter_mut().filter(|p| **p == Position::EARLIEST);
         unread.for_each(|position| *position = Position::at(0));

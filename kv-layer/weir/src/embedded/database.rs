@@ -112,7 +112,7 @@ impl Database {
             max_cached_bytes: config.log.write_caching_flush_bytes,
         };
         let node = open.run().map_err(|error: StartError| unavailable(error))?;
-        node.check_alone().map_err(unavailable)?;
+        node.check_standalone().map_err(unavailable)?;
         if lock.is_some() {
             node.use_rings(RingSettings::on_demand(WAL_RING_BYTES));
         }
@@ -127,7 +127,7 @@ impl Database {
         let tables = Arc::new(Tables::new(node.clone(), &config));
         tables.allow_rows_in_errors();
         node.set_observer(Arc::new(TableObserver(Arc::downgrade(&tables))));
-        tables::register_alone(&node)?;
+        tables::register_standalone(&node)?;
         tables::block_on(tables.recover());
         shutdown.tables = Some(tables.clone());
         shutdown.maintenance = Some(Maintenance::start(&node, &tables, &config).map_err(unavailable)?);

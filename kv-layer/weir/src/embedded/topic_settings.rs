@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use node::metadata::decide::says_table;
+use node::metadata::decide::is_table_config;
 use node::metadata::image::Overrides;
 use node::{PartitionSettings, TopicSettings};
 use storage::log::LogConfig;
@@ -21,7 +21,7 @@ pub(crate) struct EmbeddedSettings(pub(super) ConfiguredTopics);
 impl TopicSettings for EmbeddedSettings {
     fn partition_settings(&self, topic: &str, overrides: &Overrides, broker: &Overrides) -> Arc<PartitionSettings> {
         let settings = self.0.partition_settings(topic, overrides, broker);
-        if says_table(overrides) {
+        if is_table_config(overrides) {
             return settings;
         }
         let log = LogConfig {
@@ -38,7 +38,7 @@ impl TopicSettings for EmbeddedSettings {
 
     /// An application has no remote store, so it removes no local segment of a tiered topic.
     fn remote_rules(&self, settings: &PartitionSettings, overrides: &Overrides, broker: &Overrides) -> RemoteRules {
-        match says_table(overrides) {
+        match is_table_config(overrides) {
             true => self.0.remote_rules(settings, overrides, broker),
             false => RemoteRules::DISABLED,
         }

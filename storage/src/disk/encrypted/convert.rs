@@ -17,7 +17,7 @@ use super::{
     EncryptedDisk, EncryptionError, Entropy, KEYRING, Keyring, MasterKey, TMP_SUFFIX, is_encrypted_name,
     skips_file_encryption,
 };
-use crate::disk::{Disk, DiskFile, LOCK_FILE, read_exact_at, remove_if_there, replace_file, write_all_at};
+use crate::disk::{Disk, DiskFile, LOCK_FILE, read_exact_at, remove_if_exists, replace_file, write_all_at};
 use crate::planted::Bug;
 use crate::ring::{RingName, reencrypt_ring};
 
@@ -170,14 +170,14 @@ impl ConversionPass {
         let inner = self.disk.inner.clone();
         let mut temporary = path.as_os_str().to_owned();
         if temporary.as_encoded_bytes().ends_with(TMP_SUFFIX.as_bytes()) {
-            return remove_if_there(&*inner, path);
+            return remove_if_exists(&*inner, path);
         }
         temporary.push(TMP_SUFFIX);
         let temporary = PathBuf::from(temporary);
         let Some(old) = self.open_source(path)? else {
             return Ok(());
         };
-        remove_if_there(&*inner, &temporary)?;
+        remove_if_exists(&*inner, &temporary)?;
         let new = match self.encrypts {
             true => self.disk.create(&temporary)?,
             false => inner.create(&temporary)?,

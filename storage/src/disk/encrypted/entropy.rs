@@ -20,7 +20,7 @@ impl Entropy {
     }
 
     /// A deterministic source, for simulations only: the seed reveals every key.
-    pub fn of_a_seed(seed: u64) -> Self {
+    pub fn from_seed(seed: u64) -> Self {
         Entropy {
             seeded: Some((seed, Arc::default())),
         }

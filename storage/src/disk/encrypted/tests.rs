@@ -30,7 +30,7 @@ fn for_seeds(default_runs: u64, run: impl Fn(u64)) {
 }
 
 fn encrypted(inner: impl Disk, seed: u64) -> EncryptedDisk {
-    let entropy = Entropy::of_a_seed(seed);
+    let entropy = Entropy::from_seed(seed);
     EncryptedDisk::new(Arc::new(inner), Keyring::new(&entropy).unwrap(), entropy)
 }
 
@@ -161,12 +161,7 @@ fn large_real_file_round_trips_and_disables_sendfile() {
 #[test]
 fn overwrites_and_other_files_do_not_reuse_keystream() {
     let (inner, disk, file) = simulated(1);
-    let stored = |path: &str| {
-        inner
-            .look_at_cached(path.as_ref())
-            .unwrap()
-            .split_off(HEADER_LEN as usize)
-    };
+    let stored = |path: &str| inner.peek_cached(path.as_ref()).unwrap().split_off(HEADER_LEN as usize);
     write_all_at(&*file, &[&[0; 1_000]], 0).unwrap();
     let before = stored(FILE);
     file.set_len(100).unwrap();

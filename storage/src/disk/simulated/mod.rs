@@ -179,21 +179,21 @@ impl SimulatedDisk {
     }
 
     /// Lists a directory's files in order, without counting as an operation or injecting faults.
-    pub fn look_at_names(&self, dir: &Path) -> io::Result<Vec<String>> {
+    pub fn peek_names(&self, dir: &Path) -> io::Result<Vec<String>> {
         let names = self.state.lock().names.list(dir)?;
         let files = names.into_iter().filter(|(_, is_dir)| !is_dir);
         Ok(files.map(|(name, _)| name).collect())
     }
 
     /// Returns a file's page cache content, without counting as an operation or injecting faults.
-    pub fn look_at_cached(&self, path: &Path) -> io::Result<Vec<u8>> {
+    pub fn peek_cached(&self, path: &Path) -> io::Result<Vec<u8>> {
         let mut state = self.state.lock();
         let node = state.names.find_file(path)?;
         Ok(state.names.content(node)?.read(0).to_vec())
     }
 
     /// Returns a file's durable content, without counting as an operation or injecting faults.
-    pub fn look_at_device(&self, path: &Path) -> io::Result<Vec<u8>> {
+    pub fn peek_device(&self, path: &Path) -> io::Result<Vec<u8>> {
         let mut state = self.state.lock();
         let node = state.names.find_file(path)?;
         Ok(state.names.content(node)?.durable().to_vec())

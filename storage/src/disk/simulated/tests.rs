@@ -532,5 +532,5 @@ fn large_deleted_file_is_freed_once_nothing_can_reach_it() {
     disk.sync_dir(root).unwrap();
     assert_eq!(held(), 0, "nothing syncs a removed directory");
     disk.crash(KEEP_ALL);
-    assert_eq!(disk.look_at_names(root).unwrap(), ["b", "c"]);
+    assert_eq!(disk.peek_names(root).unwrap(), ["b", "c"]);
 }

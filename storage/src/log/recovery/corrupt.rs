@@ -14,7 +14,6 @@ use super::{CorruptAt, LogDirListing, Recovered, Recovery, StopKind};
 use crate::journal::GroupState;
 use crate::leader_epochs::LeaderEpochs;
 
-const LOG_TARGET: &str = "storage::log::recovery::damaged";
 /// Bytes per step when verifying a missing segment that has reappeared.
 const SCRUB_STEP_BYTES: u64 = 8 << 20;
 
@@ -71,7 +70,7 @@ impl Recovery<'_> {
         let scanned = skip_valid_batches(segment, at.position.min(segment.size()), &mut end);
         // Propagate transient errors, so that valid data is not quarantined.
         if let Err(error) = scanned.map_err(self.files.error("read", base))
-            && error.says_nothing()
+            && error.may_be_transient()
         {
             return Err(error);
         }
@@ -86,7 +85,7 @@ impl Recovery<'_> {
         if !self.is_corruption_resolved(end)? {
             return Ok(Some((damage, end)));
         }
-        tracing::warn!(target: LOG_TARGET, %damage, "previously corrupt data now reads correctly");
+        tracing::warn!(%damage, "previously corrupt data now reads correctly");
         self.files.remove(&self.files.dir.join(DAMAGE))?;
         Ok(None)
     }
@@ -121,7 +120,7 @@ impl Recovery<'_> {
             match scrub.step(log.reader(), limit, budget) {
                 Ok(Scrubbed::More(_)) if !scrub.is_past(at) => {}
                 Ok(Scrubbed::More(_) | Scrubbed::End(_)) => return Ok(scrub.is_past(at)),
-                Err(error) if error.says_nothing() => return Err(error),
+                Err(error) if error.may_be_transient() => return Err(error),
                 Ok(Scrubbed::Damaged(..)) | Err(_) => return Ok(false),
             }
         }
@@ -178,7 +177,7 @@ impl Log {
     /// Like [`Self::quarantine`], for corruption found at run time. Also writes a marker file for the next startup.
     pub fn quarantine_noted(&mut self, damage: Corruption, end: LogPosition) {
         if let Err(error) = self.files.write_corruption_marker(&damage, end) {
-            tracing::warn!(target: LOG_TARGET, %damage, %error, "cannot record the corruption; the next start may not detect it");
+            tracing::warn!(%damage, %error, "cannot record the corruption; the next start may not detect it");
         }
         self.quarantine(damage, end);
     }

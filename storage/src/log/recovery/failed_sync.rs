@@ -9,13 +9,13 @@ use super::super::error::LogError;
 use super::super::files::FAILED_SYNC;
 use super::super::segment::create_or_truncate;
 use super::Recovery;
-use crate::planted::Defect;
+use crate::planted::Bug;
 
 impl Recovery<'_> {
     /// Call before truncating the lost batches.
     pub(super) fn mark_failed_sync(&self) -> Result<(), LogError> {
         if let Some(term) = self.write_caching_term()
-            && !Defect::FailedSyncCutUnmarked.is_planted()
+            && !Bug::FailedSyncCutUnmarked.is_planted()
         {
             let path = self.files.path(term, FAILED_SYNC);
             create_or_truncate(&*self.files.disk, &path).map_err(|error| LogError::io("create", path, error))?;

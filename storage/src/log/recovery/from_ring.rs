@@ -9,7 +9,7 @@ use super::super::files::LOG;
 use super::terms::TermCursor;
 use super::{Recovery, TailBatch};
 use crate::disk::write_all_at;
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::record_batch::Marker;
 use crate::ring::RingBatches;
 
@@ -38,7 +38,7 @@ impl Recovery<'_> {
             offset = header.next_offset();
             terms.consume_entries_before(offset);
         }
-        if Defect::RingReplayIgnoresLogEnd.is_planted() {
+        if Bug::RingReplayIgnoresLogEnd.is_planted() {
             missing.extend(
                 ring.iter()
                     .map(|(.., header, bytes)| (terms.consume_batch(), header, bytes)),
@@ -62,7 +62,7 @@ impl Recovery<'_> {
         if end == from {
             return Ok(());
         }
-        if !Defect::RingReplayUnsynced.is_planted() {
+        if !Bug::RingReplayUnsynced.is_planted() {
             let synced = segment.file().sync_data();
             synced.map_err(|error| LogError::io("sync", path(), error))?;
         }

@@ -15,8 +15,6 @@ use super::tail::{corrupt_at, read_batch};
 use super::{CorruptAt, Recovery, StopKind};
 use crate::journal::SyncedMark;
 
-const LOG_TARGET: &str = "storage::log::recovery::below_mark";
-
 /// The offset and minimum epoch of the next batch. There are no gaps, because compaction stays below the newest
 /// checkpoint and the start of the Raft log.
 struct ExpectedBatch {
@@ -149,7 +147,7 @@ impl Recovery<'_> {
         for suffix in [INDEX, TIME_INDEX] {
             let path = self.files.path(segment.base_offset(), suffix);
             if let Err(error) = self.files.remove(&path) {
-                tracing::warn!(target: LOG_TARGET, %error, "cannot remove an index that may be invalid");
+                tracing::warn!(%error, "cannot remove an index that may be invalid");
             }
         }
         log.dirty.directory = true;

@@ -41,7 +41,7 @@ fn an_encrypted_log_agrees_with_the_model() {
 fn run_encrypted(seed: u64) -> BTreeMap<String, u64> {
     use crate::disk::encrypted::{EncryptedDisk, Entropy, Keyring};
 
-    let entropy = Entropy::of_a_seed(seed);
+    let entropy = Entropy::from_seed(seed);
     let ring = Keyring::new(&entropy).expect("a seed gives bytes");
     super::scenario::LAYER.set(Some(Box::new(move |disk| {
         std::sync::Arc::new(EncryptedDisk::new(disk, ring.clone(), entropy.clone()))

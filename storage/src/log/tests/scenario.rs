@@ -466,7 +466,7 @@ impl Scenario {
 
     pub(super) fn delete_pending(&mut self) {
         for path in self.pending_deletes.drain(..) {
-            let _ = self.log.files.remove_aside(&path);
+            let _ = self.log.files.remove_scheduled(&path);
         }
     }
 

@@ -106,7 +106,7 @@ fn resumed_transfer_drops_segments_the_leader_deleted() {
     let (reader, segments) = (source.log.reader(), segments(source.log.reader()));
     transfer(begin(&disk, reader, &[]), &segments).unwrap();
     begin(&disk, reader, &[segments[1].0]);
-    let names = disk.look_at_names(Path::new("/data/topic-0.install")).unwrap();
+    let names = disk.peek_names(Path::new("/data/topic-0.install")).unwrap();
     assert_eq!(names, [format!("{:020}.log", segments[1].0.base_offset)]);
 }
 

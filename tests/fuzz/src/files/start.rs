@@ -168,7 +168,7 @@ fn read_and_append(choices: &mut Choices<'_>, node: &Arc<Node>, partition: &Arc<
     if let Err(error) = node.append(partition, &ProducedBatch::new(header, bytes)) {
         assert!(!error.to_string().is_empty());
     }
-    while node.go_on() {}
+    while node.run_once() {}
 }
 
 fn verify_all(disk: &SimulatedDisk) {

@@ -42,7 +42,7 @@ fn files(is_stopped: bool) -> Vec<File> {
             let appended = node.append(partition, &ProducedBatch::new(header, bytes));
             assert!(appended.is_ok(), "a valid batch is appended");
         }
-        while node.go_on() {}
+        while node.run_once() {}
     }
     for offset in 0..6 {
         world.call_and_wait(ApiKey::OffsetCommit, 2, offset_commit(offset));
@@ -79,7 +79,7 @@ fn collect(disk: &SimulatedDisk, dir: &Path, files: &mut Vec<File>) {
         if entry.is_dir {
             collect(disk, &path, files);
         } else {
-            let content = disk.look_at_cached(&path).expect("a file that was listed");
+            let content = disk.peek_cached(&path).expect("a file that was listed");
             files.push((path, content));
         }
     }

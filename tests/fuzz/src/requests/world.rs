@@ -349,7 +349,7 @@ impl World {
             // Yield to the tasks that write markers or wait for a coordinator.
             tokio::task::yield_now().await;
             let mut has_moved = false;
-            while self.node.go_on() {
+            while self.node.run_once() {
                 has_moved = true;
             }
             let mut index = 0;
@@ -467,6 +467,6 @@ fn connection(id: u64) -> Arc<ConnectionInfo> {
         shown: Default::default(),
         sequence: Default::default(),
         astray: Default::default(),
-        muting: Default::default(),
+        mute_request: Default::default(),
     })
 }

@@ -132,7 +132,7 @@ fn node_without_cluster_id_tells_peers_to_retry() {
     let waiting = cluster.launch(2);
     let greeting = Greeting::capture(&cluster, 1).unwrap();
     let founder = greeting.with_sender(Purpose::Call, 1).with_cluster_id("just-founded");
-    let (mut founder, challenge) = FakePeer::greet(cluster.peer_address(2), &founder).unwrap();
+    let (mut founder, challenge) = FakePeer::open_stream(cluster.peer_address(2), &founder).unwrap();
     founder.send(&challenge.proof(SECRET));
     let answer = founder.call(r#"{"Applied":{"until":0}}"#).unwrap();
     assert_eq!(answer, r#"{"Later":"the node has not joined a cluster yet"}"#);
@@ -171,7 +171,7 @@ fn assert_bad_proofs_rejected(fixture: &mut Fixture, to: SocketAddr, purpose: Pu
         Purpose::Client => b"GET /cluster HTTP/1.1\r\nHost: weir\r\n\r\n".to_vec(),
     };
     let attempt = |prove: &dyn Fn(&Challenge) -> Vec<u8>| {
-        let (mut peer, challenge) = FakePeer::greet(to, &greeting).unwrap();
+        let (mut peer, challenge) = FakePeer::open_stream(to, &greeting).unwrap();
         let proof = prove(&challenge);
         peer.send(&[&proof[..], &question].concat());
         (peer, proof)
@@ -213,7 +213,7 @@ impl Fixture {
     }
 
     fn authenticate(&self, to: SocketAddr, purpose: Purpose, node_id: i32) -> FakePeer {
-        let (mut peer, challenge) = FakePeer::greet(to, &self.greeting.with_sender(purpose, node_id)).unwrap();
+        let (mut peer, challenge) = FakePeer::open_stream(to, &self.greeting.with_sender(purpose, node_id)).unwrap();
         peer.send(&challenge.proof(SECRET));
         peer
     }

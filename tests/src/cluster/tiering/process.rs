@@ -95,7 +95,7 @@ impl World {
 
 /// The nodes' encryption keys and the resulting cipher.
 pub(super) fn keys() -> (Arc<dyn Keys>, Arc<dyn Cipher>) {
-    let keys = MasterKeys::new(MasterKey::new(&[1; KEY_LEN]), Vec::new(), Entropy::of_a_seed(1));
+    let keys = MasterKeys::new(MasterKey::new(&[1; KEY_LEN]), Vec::new(), Entropy::from_seed(1));
     let cipher = keys.new_data_key().and_then(|sealed| keys.cipher(&sealed));
     let cipher = cipher.expect("a new data key can be unsealed");
     (Arc::new(FixedKey(cipher.clone())), cipher)

@@ -64,7 +64,7 @@ impl World {
 }
 
 impl Network for Tasks {
-    fn ask(&self, _: i32, _: Bytes) -> Task<Result<Bytes, RpcError>> {
+    fn request(&self, _: i32, _: Bytes) -> Task<Result<Bytes, RpcError>> {
         Box::pin(async { Err(RpcError::NotAnswered) })
     }
 

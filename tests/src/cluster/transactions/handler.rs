@@ -86,7 +86,7 @@ fn producer_of(identity: &Identity) -> TransactionalProducer {
         producer: identity.producer,
         protocol: match identity.bumps_epoch {
             true => TransactionProtocol::V2,
-            false => TransactionProtocol::KnowsAbortable,
+            false => TransactionProtocol::SupportsAbortable,
         },
     }
 }

@@ -319,7 +319,7 @@ impl World {
             match waiting.receiver.try_recv() {
                 Ok(Committed::Yes) => self.handle_ack(waiting)?,
                 Err(TryRecvError::Empty) => self.waiting.push(waiting),
-                Ok(Committed::Never | Committed::Overruled | Committed::Unknown) | Err(TryRecvError::Closed) => {
+                Ok(Committed::Never | Committed::Overwritten | Committed::Unknown) | Err(TryRecvError::Closed) => {
                     self.report.outcome("produces in doubt");
                     let id = waiting.partition.id;
                     for producer in self

@@ -27,7 +27,7 @@ impl World {
     fn check_directory(&mut self, partition: &Arc<Partition>) -> Result<(), Broken> {
         let reader = partition.reader();
         let dir = &reader.files().dir;
-        let Ok(names) = self.disk.look_at_names(dir) else {
+        let Ok(names) = self.disk.peek_names(dir) else {
             return broken(OWN_FILES, format!("{partition} has no directory"));
         };
         self.report.checked(OWN_FILES);
@@ -52,10 +52,7 @@ impl World {
         if let Some(missing) = bases.iter().find(|base| !names.contains(&format!("{base:020}.{LOG}"))) {
             return broken(OWN_FILES, format!("{partition} has lost the segment at {missing}"));
         }
-        let content = self
-            .disk
-            .look_at_cached(&dir.join(PARTITION_METADATA))
-            .unwrap_or_default();
+        let content = self.disk.peek_cached(&dir.join(PARTITION_METADATA)).unwrap_or_default();
         let own = topic_id::encode(partition.id.topic_id);
         if !String::from_utf8_lossy(&content).contains(&own) {
             return broken(

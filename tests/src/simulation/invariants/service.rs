@@ -30,7 +30,7 @@ impl World {
                         .partitions
                         .get(&partition.id)
                         .is_some_and(|model| model.flipped.is_some());
-                if let Some(fault) = partition.trouble()
+                if let Some(fault) = partition.fault()
                     && fault.kind == FaultKind::Damaged
                     && !is_flipped
                     && !self.had_sync_failure()

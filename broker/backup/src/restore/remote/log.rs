@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
 use jiff::Timestamp;
-use node::metadata::decide::says_table;
+use node::metadata::decide::is_table_config;
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, offsets_partition};
 use node::{Seed, SeedError, SeedLog};
 use storage::journal::GroupId;
@@ -57,7 +57,7 @@ impl<'a> RemoteRestoreSource<'a> {
         is_read_only: bool,
     ) -> Self {
         let topics = plan.topics.iter().map(|topic| {
-            let kind = match is_read_only || says_table(&topic.settings) {
+            let kind = match is_read_only || is_table_config(&topic.settings) {
                 true => LocalRestoreScope::AllRecords,
                 false => LocalRestoreScope::NoRecords,
             };

@@ -83,7 +83,6 @@ pub enum RemoteRestoreError {
 }
 
 /// The flags of `weir restore --from-remote`.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RemoteOptions {
     /// Only verify and report.
@@ -144,7 +143,6 @@ pub async fn restore_from_remote(
 }
 
 /// Like [`restore_from_remote`], with all options.
-#[doc(hidden)]
 pub async fn restore_from_remote_with(
     bucket: &Bucket,
     keys: Option<&dyn Keys>,

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use futures_util::{StreamExt, stream};
-use node::metadata::decide::says_table;
+use node::metadata::decide::is_table_config;
 use node::metadata::topic_name::{is_internal_topic, validate_topic_name};
 use storage::journal::GroupId;
 use tiered_storage::{Bucket, Manifest, RemoteError, StateId, topic_prefix};
@@ -146,7 +146,7 @@ impl RemotePlan {
         } else if !is_view && !is_internal_topic(&name) && name != REGISTRY_TOPIC {
             self.empty_topics.push(name.clone());
         }
-        if weir_settings::says_tiered(&topic.settings) && !is_view {
+        if weir_settings::is_tiered_config(&topic.settings) && !is_view {
             let lacking = (0..count as i32).filter(|partition| !logs.contains_key(partition));
             lacking.for_each(|partition| found.add_note(NO_OBJECTS_NOTE, &format!("{name}-{partition}")));
         }
@@ -176,7 +176,7 @@ impl RemoteTopicInventory {
         ids.retain(|id| !state.deleted.contains(id) && known.get(id).is_none_or(|it| is_wanted(&it.name)));
         let surveys = stream::iter(ids).map(|id| {
             // Check contents now, because downloads only happen after the store has been taken over.
-            let is_table = known.get(&id).is_some_and(|it| says_table(&it.settings));
+            let is_table = known.get(&id).is_some_and(|it| is_table_config(&it.settings));
             let is_deep = options.deep || if options.read_only { accepts_loss } else { is_table };
             async move { (id, inspect_topic(bucket, id, is_deep, accepts_loss).await) }
         });
@@ -235,7 +235,7 @@ impl RemoteTopicInventory {
         // The name is also free if it belongs to a tiered topic without objects: that topic was purged, and the unknown
         // topic has taken its name.
         let is_free = (self.topics.get(&name))
-            .is_none_or(|(known, logs)| weir_settings::says_tiered(&known.settings) && logs.is_empty());
+            .is_none_or(|(known, logs)| weir_settings::is_tiered_config(&known.settings) && logs.is_empty());
         let is_valid = validate_topic_name(&name).is_ok() && !is_internal_topic(&name);
         if !is_free || !is_valid || topics.len() > 1 {
             let reason = format!("its name {name:?} is not available");

@@ -100,7 +100,7 @@ async fn record_count_before(cluster: &Cluster, topic: &Topic, until: OffsetSpec
     // No retries: an offline partition must not delay the change that frees its disk.
     let offsets = async |spec| -> Result<Vec<Option<i64>>, ToolError> {
         let specs = offset_queries(&partitions_of(topic), spec);
-        let found = cluster.offsets_at_hand(&specs).await?;
+        let found = cluster.offsets_by_partition(&specs).await?;
         Ok(found.into_values().collect::<Result<_, _>>()?)
     };
     let (starts, limits) = (offsets(OffsetSpec::Earliest).await?, offsets(until).await?);

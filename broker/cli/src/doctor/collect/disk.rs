@@ -29,7 +29,7 @@ pub(super) fn other_log_dirs(first: &Path, skipped: &mut Vec<String>) -> Vec<Pat
         return Vec::new();
     };
     let is_present = |listed: &&Listed| {
-        let why = roster.why_absent(&disk, listed);
+        let why = roster.absence_reason(&disk, listed);
         skipped.extend(
             why.iter()
                 .map(|why| format!("{}, one of log.dirs: {why}", listed.path.display())),

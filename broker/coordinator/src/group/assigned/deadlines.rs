@@ -8,8 +8,6 @@ use std::sync::Arc;
 use crate::group::runtime::{Runtime, non_negative_ms};
 use crate::group::timers::{Timer, TimerKey};
 
-const LOG_TARGET: &str = "broker::group::assigned::deadlines";
-
 /// What a member must do before a deadline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DeadlineKind {
@@ -80,7 +78,7 @@ impl Deadlines {
             self.arm_timer(due_ms, runtime);
             return false;
         }
-        tracing::info!(target: LOG_TARGET, group = &*self.group, member = &*self.member, missed = ?kind, "member timed out");
+        tracing::info!(group = &*self.group, member = &*self.member, missed = ?kind, "member timed out");
         true
     }
 

@@ -9,8 +9,6 @@ use crate::group::group_entry::Kind;
 use crate::group::runtime::{Now, Response, Runtime, Token, non_negative_ms};
 use crate::group::shard::Shard;
 
-const LOG_TARGET: &str = "broker::group::classic::heartbeat";
-
 impl Shard {
     /// Handles a Heartbeat and responds immediately.
     pub fn heartbeat(&mut self, token: Token, request: &HeartbeatRequest, now: Now) {
@@ -67,7 +65,7 @@ pub(crate) fn session_expired(group: &mut ClassicGroup, runtime: &mut Runtime, m
     if member.is_exempt_from_expiry() {
         return;
     }
-    tracing::info!(target: LOG_TARGET, group = &*group.id, member = member_id, "session expired");
+    tracing::info!(group = &*group.id, member = member_id, "session expired");
     rebalance::remove_member(group, runtime, member_id);
     match group.state() {
         State::Stable | State::CompletingRebalance => {

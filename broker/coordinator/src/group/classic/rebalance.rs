@@ -16,8 +16,6 @@ use crate::group::config::MIN_REBALANCE_RETRY_MS;
 use crate::group::runtime::{Response, Runtime};
 use crate::group::timers::ClassicTimer;
 
-const LOG_TARGET: &str = "broker::group::classic::rebalance";
-
 /// Starts a rebalance, or completes the current join phase if all members have joined. If the group became empty,
 /// returns the append that stores it.
 pub(crate) fn prepare_or_complete(group: &mut ClassicGroup, runtime: &mut Runtime, reason: &str) -> Option<AppendId> {
@@ -38,7 +36,6 @@ pub(crate) fn prepare(group: &mut ClassicGroup, runtime: &mut Runtime, reason: &
     runtime.timers.cancel(group.sync_timer.take());
     if !group.store_failed {
         tracing::info!(
-            target: LOG_TARGET,
             group = &*group.id,
             generation = group.generation,
             reason,
@@ -98,7 +95,6 @@ pub(crate) fn complete_join(group: &mut ClassicGroup, runtime: &mut Runtime) -> 
     group.begin_generation(runtime.now.wall_ms);
     if !group.store_failed {
         tracing::info!(
-            target: LOG_TARGET,
             group = &*group.id,
             generation = group.generation,
             members = group.size(),

@@ -27,8 +27,6 @@ use crate::group::records::GroupRecordKey;
 use crate::group::runtime::Runtime;
 use crate::group::topics::{TopicPartition, group_by_topic_with_names, metadata_hash, resolve_topic_ids};
 
-const LOG_TARGET: &str = "broker::group::consumer::migration";
-
 /// Maximum size of a downgrade's batch. A group that needs a larger batch is not downgraded: if the append were
 /// rejected, the rollback would restore the departed member.
 const MAX_DOWNGRADE_BYTES: usize = crate::machine::MAX_BATCH_BYTES / 2;
@@ -185,7 +183,6 @@ pub(super) fn downgrade(group: &mut Group, has_lost_members: bool, image: &Image
     }
     records.push((GroupRecordKey::Classic, Some(stored)));
     tracing::info!(
-        target: LOG_TARGET,
         group = &*group.id,
         members = classic.size(),
         "group downgraded to the classic protocol"

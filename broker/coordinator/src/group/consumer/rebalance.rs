@@ -13,8 +13,6 @@ use crate::group::group_error::GroupError;
 use crate::group::runtime::Runtime;
 use crate::group::topics::metadata_hash;
 
-const LOG_TARGET: &str = "broker::group::consumer::advance";
-
 /// The effects of a change to a member's profile.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct ProfileChange {
@@ -122,7 +120,6 @@ pub(super) fn update_targets(group: &mut ConsumerGroup, image: &Image, runtime: 
     let assignor = assignors::preferred_assignor(group, config);
     group.set_targets(assignors::changed_targets(group, assignor, image), runtime.now.wall_ms);
     tracing::debug!(
-        target: LOG_TARGET,
         group = &*group.id,
         epoch = group.epoch(),
         members = group.size(),

@@ -9,8 +9,6 @@ use crate::group::assigned::deadlines::DeadlineKind;
 use crate::group::runtime::Runtime;
 use crate::group::topics::{TopicPartition, metadata_hash};
 
-const LOG_TARGET: &str = "broker::group::share::advance";
-
 /// Bumps the group epoch if `needs_bump` is set or the subscribed topics' metadata has changed. Returns whether it did.
 pub(super) fn maybe_bump_epoch(group: &mut ShareGroup, needs_bump: bool, image: &Image, runtime: &mut Runtime) -> bool {
     if group.data.cache.hashed_at_offset == Some(image.offset()) && !needs_bump {
@@ -66,7 +64,6 @@ pub(super) fn update_targets(group: &mut ShareGroup, image: &Image, runtime: &Ru
     );
     (group.data.cache.targets_current, group.data.cache.has_new_states) = (true, false);
     tracing::debug!(
-        target: LOG_TARGET,
         group = &*group.id,
         epoch = group.epoch(),
         members = group.size(),

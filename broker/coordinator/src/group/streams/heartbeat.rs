@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use client::streams::{Status, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use kafka_protocol::ResponseError;
-use node::metadata::features::{NEEDS_LEVEL_2, knows_kafka_4_4};
+use node::metadata::features::{NEEDS_LEVEL_2, supports_kafka_4_4};
 use node::metadata::image::Image;
 
 use super::group::{CachedLayout, StreamsGroup};
@@ -27,8 +27,6 @@ use crate::group::group_entry::{Kind, names_memory_bytes};
 use crate::group::group_error::GroupError;
 use crate::group::runtime::{Now, Response, Runtime, Token, non_negative_ms};
 use crate::group::shard::Shard;
-
-const LOG_TARGET: &str = "broker::group::streams::heartbeat";
 
 /// The first version that supports the status MISSING_CLIENT_TAGS.
 const MISSING_TAGS_VERSION: i16 = 1;
@@ -124,7 +122,7 @@ impl Shard {
 impl CheckedStreamsHeartbeat<'_> {
     fn validate(&self, group: &StreamsGroup, image: &Image, runtime: &Runtime) -> Result<MemberUpdate, GroupError> {
         let (request, config) = (self.request, &runtime.config);
-        if request.instance_id.is_some() && !knows_kafka_4_4(image) {
+        if request.instance_id.is_some() && !supports_kafka_4_4(image) {
             let message = format!("Cannot use group.instance.id: {NEEDS_LEVEL_2}.");
             return Err(GroupError::new(ResponseError::InvalidRequest, message));
         }
@@ -385,7 +383,6 @@ fn track_assignment_confirmation(member: &mut Member, owned: Option<&Tasks>, ass
 fn request_shutdown(group: &mut StreamsGroup, member_id: &Arc<str>) {
     if group.data.transient.shutdown_by.is_none() {
         tracing::info!(
-            target: LOG_TARGET,
             group = &*group.id,
             member = &**member_id,
             "a member requested application shutdown"

@@ -17,8 +17,6 @@ use crate::group::group_error::GroupError;
 use crate::group::runtime::Runtime;
 use crate::group::topics::metadata_hash;
 
-const LOG_TARGET: &str = "broker::group::streams::advance";
-
 /// Returns the group's cached layout, or recomputes it if the topics have changed.
 ///
 /// # Errors
@@ -111,7 +109,6 @@ pub(super) fn update_targets(
     let changed = changed.map(|(member, target)| (Arc::clone(&member.id), target));
     group.set_targets(changed.collect(), runtime.now.wall_ms);
     tracing::debug!(
-        target: LOG_TARGET,
         group = &*group.id,
         epoch = epoch.number,
         members = group.size(),

@@ -36,7 +36,7 @@ impl Description {
 
 impl Shard {
     /// Whether the response to the heartbeat just handled should request the topology description.
-    pub fn asks_for_topology_description(&mut self, heartbeat: &CheckedStreamsHeartbeat<'_>, now: Now) -> bool {
+    pub fn needs_topology_description(&mut self, heartbeat: &CheckedStreamsHeartbeat<'_>, now: Now) -> bool {
         let request = heartbeat.request;
         let can_send = heartbeat.client.api_version >= 1 && request.member_epoch >= 0;
         if !can_send || !self.runtime.config.streams.keeps_topology_descriptions {

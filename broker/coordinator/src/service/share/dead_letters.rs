@@ -20,8 +20,6 @@ use crate::share::dead_letters::{self, DeadLetterOptions};
 use crate::share::queue::DeadRecords;
 use crate::share::{DEAD_LETTER_TOPIC, Refused};
 
-const LOG_TARGET: &str = "broker::api::share::dead_letters";
-
 /// Delay before retrying rejected dead letters.
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 const PRODUCE_VERSION: i16 = 9;
@@ -40,11 +38,11 @@ pub(super) async fn write_all<B: Broker>(share: Arc<SharePartition<B>>) {
         let dead: Arc<[DeadRecords]> = dead.into();
         match write_batch(&broker, &share, &dead).await {
             Ok(DOWNLOAD_PENDING_SENTINEL) => {}
-            Ok(end) => _ = share.update_queue(|queue| queue.buried(&dead, end)),
+            Ok(end) => _ = share.update_queue(|queue| queue.archive_dead(&dead, end)),
             Err(Refused { error, message }) => {
-                if let Some(repeated) = broker.node().may_say("dead letters", &error) {
+                if let Some(repeated) = broker.node().allow_log("dead letters", &error) {
                     let (group, partition) = (&*share.key.group, &share.partition);
-                    tracing::warn!(target: LOG_TARGET, group, %partition, %error, why = message, repeated, "cannot write dead letters; the share-partition's start offset will not advance until a retry succeeds");
+                    tracing::warn!(group, %partition, %error, why = message, repeated, "cannot write dead letters; the share-partition's start offset will not advance until a retry succeeds");
                 }
                 let backoff = broker.sleep(RETRY_BACKOFF);
                 drop(broker);

@@ -22,8 +22,6 @@ use crate::share::queue::AcquireRequest;
 use crate::share::read::{self, ReadError};
 use crate::share::{Refused, Rules};
 
-const LOG_TARGET: &str = "broker::api::share::fetch";
-
 /// How long a fetch waits for share-partitions to load, even if its own deadline is earlier.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of reads of one partition per response. A read is repeated if its records turn out to be aborted or
@@ -231,8 +229,8 @@ impl<B: Broker> ShareFetch<B> {
             ReadError::Log(error) => of_log(error),
             _ => ResponseError::KafkaStorageError,
         };
-        if let Some(repeated) = node.may_say("a share fetch", error) {
-            tracing::warn!(target: LOG_TARGET, %partition, %error, repeated, "cannot read records for a share fetch");
+        if let Some(repeated) = node.allow_log("a share fetch", error) {
+            tracing::warn!(%partition, %error, repeated, "cannot read records for a share fetch");
         }
         unless_deleted(code, node, partition.id.topic_id).into()
     }

@@ -183,7 +183,7 @@ fn leader_partition(broker: &impl Broker, key: &Key) -> Result<(Arc<Partition>, 
         Located::NoTopic => return Err(ResponseError::UnknownTopicId),
         Located::NoPartition => return Err(ResponseError::UnknownTopicOrPartition),
     };
-    let is_established = |_: &i32| !partition.has_company() || partition.established_epoch().is_some();
+    let is_established = |_: &i32| !partition.may_be_replicated() || partition.established_epoch().is_some();
     let epoch = partition.leader_epoch().filter(is_established);
     Ok((partition.clone(), epoch.ok_or(ResponseError::NotLeaderOrFollower)?))
 }

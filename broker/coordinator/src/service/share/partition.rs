@@ -25,8 +25,6 @@ use crate::share::queue::{DeadRecords, Version};
 use crate::share::state::{StateRequest, Stored, is_final};
 use crate::share::{Key, OffsetReset, Queue, Refused, Rules};
 
-const LOG_TARGET: &str = "broker::api::share::served";
-
 /// Timeout of a timestamp lookup in the remote store.
 const REMOTE_SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -144,7 +142,7 @@ impl<B: Broker> SharePartition<B> {
     pub(super) fn next_dead_letters(&self) -> Vec<DeadRecords> {
         let mut inner = self.inner.lock();
         let queue = inner.queue.iter().flatten().next();
-        let dead = queue.map(Queue::dying).unwrap_or_default();
+        let dead = queue.map(Queue::pending_dead_letters).unwrap_or_default();
         inner.writes_dead_letters = !dead.is_empty();
         dead
     }
@@ -252,10 +250,9 @@ impl<B: Broker> SharePartition<B> {
     fn log_failed_save(&self, broker: &B, refused: &Refused) {
         let error = refused.error;
         let should_log = !persister::is_retriable(refused) && !is_final(error);
-        if should_log && let Some(repeated) = broker.node().may_say("saving a share group's state", &error) {
+        if should_log && let Some(repeated) = broker.node().allow_log("saving a share group's state", &error) {
             let (group, partition) = (&*self.key.group, &self.partition);
             tracing::warn!(
-                target: LOG_TARGET,
                 ?group, %partition, %error, repeated,
                 "cannot save the share-partition state, so delivery is paused; check weir.max.share.state.bytes and the disk"
             );
@@ -270,7 +267,7 @@ impl<B: Broker> SharePartition<B> {
         let queue = inner.queue.iter().flatten().next();
         let (unsaved, has_dead) = (
             queue.and_then(Queue::unsaved),
-            queue.is_some_and(|it| !it.dying().is_empty()),
+            queue.is_some_and(|it| !it.pending_dead_letters().is_empty()),
         );
         if has_dead && !std::mem::replace(&mut inner.writes_dead_letters, true) {
             self.spawn(dead_letters::write_all(self.clone()));

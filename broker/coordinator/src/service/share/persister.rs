@@ -202,7 +202,7 @@ pub fn call_local_coordinator<B: Broker>(
         if needs_partition && !partition_exists(broker.node(), key) {
             return Err(ResponseError::UnknownTopicOrPartition);
         }
-        Ok((coordinator.ask_about(key, request)?, coordinator))
+        Ok((coordinator.submit_share_request(key, request)?, coordinator))
     })();
     let result = async move {
         let (response, coordinator) = submitted?;

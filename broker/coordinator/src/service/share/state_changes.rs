@@ -14,8 +14,6 @@ use crate::service::{Broker, timeout};
 use crate::share::Key;
 use crate::share::state::OrderId;
 
-const LOG_TARGET: &str = "broker::api::share_groups::orders";
-
 /// How often a running state change checks that the shard that requested it is still loaded.
 const SHARD_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -46,12 +44,12 @@ async fn execute(broker: Arc<impl Broker>, orderer: Orderer<Shard>, order: State
     let mut work = std::pin::pin!(apply_changes(&broker, &order, id));
     loop {
         let mut is_loaded = false;
-        orderer.tell(|_, _| is_loaded = true);
+        orderer.complete(|_, _| is_loaded = true);
         if !is_loaded {
             return;
         }
         if let Some(failures) = timeout(broker.sleep(SHARD_CHECK_INTERVAL), &mut work).await {
-            return orderer.tell(|shard, now| shard.states_changed(&order.group, &failures, now));
+            return orderer.complete(|shard, now| shard.states_changed(&order.group, &failures, now));
         }
     }
 }
@@ -91,10 +89,10 @@ async fn apply_changes(
         );
     }
     if let Some(failure) = failures.values().next()
-        && let Some(repeated) = broker.node().may_say("changing share states", &failure.error)
+        && let Some(repeated) = broker.node().allow_log("changing share states", &failure.error)
     {
         let (group, partitions) = (&*order.group, failures.len());
-        tracing::warn!(target: LOG_TARGET, group, partitions, error = %failure.error, repeated, "cannot initialize or delete share-partition states");
+        tracing::warn!(group, partitions, error = %failure.error, repeated, "cannot initialize or delete share-partition states");
     }
     failures
 }

@@ -38,7 +38,7 @@ async fn execute(broker: &impl Broker, orderer: &Orderer<Shard>, order: Order) {
     match order {
         Order::ProducerId { id } => {
             let new_id = broker.new_producer_id().await;
-            orderer.tell(|shard, now| shard.producer_id_came(&id, new_id, now));
+            orderer.complete(|shard, now| shard.on_producer_id(&id, new_id, now));
         }
         Order::Markers {
             id,
@@ -58,7 +58,7 @@ async fn execute(broker: &impl Broker, orderer: &Orderer<Shard>, order: Order) {
                 };
                 written = deliver(broker, (marker, bumps_epoch), decided_ms, partitions).await;
             }
-            orderer.tell(|shard, now| shard.markers_written(&id, &written, now));
+            orderer.complete(|shard, now| shard.markers_written(&id, &written, now));
         }
     }
 }

@@ -124,7 +124,7 @@ async fn await_marker(marker: PendingMarker) -> Result<(), ResponseError> {
             match commit.done().await {
                 Committed::Yes => until_synced(&partition, end).await,
                 Committed::Never => Err(ResponseError::KafkaStorageError),
-                Committed::Overruled => Err(ResponseError::NotLeaderOrFollower),
+                Committed::Overwritten => Err(ResponseError::NotLeaderOrFollower),
                 Committed::Unknown => Err(ResponseError::RequestTimedOut),
             }
         }

@@ -33,7 +33,7 @@ pub fn call_coordinator<B: Broker>(
     let coordinators = broker.coordinators();
     let checked = crate::transaction::check_request(&coordinators.settings.transactions, id, &request);
     let found = checked.and_then(|()| coordinators.transactions.find(id));
-    let submitted = found.and_then(|coordinator| Ok((coordinator.ask(id, request)?, coordinator)));
+    let submitted = found.and_then(|coordinator| Ok((coordinator.submit(id, request)?, coordinator)));
     let expiry = broker.sleep(LEADERSHIP_CONFIRM_TIMEOUT);
     async move {
         let (response, coordinator) = submitted?;

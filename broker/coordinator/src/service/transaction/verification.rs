@@ -33,7 +33,7 @@ pub enum TransactionProtocol {
     /// No KIP-890 support.
     Legacy,
     /// Supports the error TRANSACTION_ABORTABLE.
-    KnowsAbortable,
+    SupportsAbortable,
     /// Transaction version 2: the client adds no partitions itself, and each transaction has its own epoch.
     V2,
 }
@@ -44,7 +44,7 @@ impl TransactionProtocol {
     pub fn of(version: i16, v2_from: i16) -> Self {
         match version - v2_from {
             0.. => TransactionProtocol::V2,
-            -1 => TransactionProtocol::KnowsAbortable,
+            -1 => TransactionProtocol::SupportsAbortable,
             _ => TransactionProtocol::Legacy,
         }
     }

@@ -29,7 +29,7 @@ pub struct AcquireRequest {
     /// Do not round `max_records` up (KIP-1206).
     pub is_exact: bool,
     /// The preferred size of each acquired range (`BatchSize` in ShareFetch).
-    pub lot_size: i64,
+    pub batch_size: i64,
 }
 
 /// Offsets that a consumer has acquired. Some may have no record.
@@ -185,7 +185,7 @@ impl Queue {
             let taken = first..first + count.min(end - first);
             left = if is_suspect { 0 } else { left - (taken.end - first) };
             match run.is_undelivered() && !request.is_exact {
-                true => split_at_batches(taken, request.lot_size, batches, &mut ranges),
+                true => split_at_batches(taken, request.batch_size, batches, &mut ranges),
                 false => ranges.push(taken),
             }
         }

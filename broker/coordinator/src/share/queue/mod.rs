@@ -240,7 +240,7 @@ impl Queue {
     }
 
     /// Returns the records that still need dead letters, in offset order.
-    pub fn dying(&self) -> Vec<DeadRecords> {
+    pub fn pending_dead_letters(&self) -> Vec<DeadRecords> {
         let dead = self.runs.iter().filter_map(|run| match run.state {
             DeliveryState::Archiving(cause) => Some(DeadRecords {
                 offsets: run.offsets.clone(),
@@ -253,7 +253,7 @@ impl Queue {
     }
 
     /// Archives the records of `dead` below `end`, after their dead letters were written.
-    pub fn buried(&mut self, dead: &[DeadRecords], end: i64) {
+    pub fn archive_dead(&mut self, dead: &[DeadRecords], end: i64) {
         for dead in dead {
             for run in self.split_runs(dead.offsets.start..dead.offsets.end.min(end)) {
                 assert!(
@@ -314,6 +314,3 @@ impl Queue {
         self.runs.pop_if(|run| run.is_undelivered());
     }
 }
-
-// Aliases kept for API compatibility.
-pub use {AcknowledgeType as Verdict, AcquireRequest as Wish, DeadRecords as Dead};

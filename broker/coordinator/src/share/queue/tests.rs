@@ -23,7 +23,7 @@ fn request(member: &str, max_records: i64, is_exact: bool) -> AcquireRequest {
         member: member.into(),
         max_records,
         is_exact,
-        lot_size: 500,
+        batch_size: 500,
     }
 }
 
@@ -74,7 +74,7 @@ fn acquires_whole_batches_unless_exact_count_is_requested() {
         [(20, 23, 1)]
     );
     let small_lots = AcquireRequest {
-        lot_size: 15,
+        batch_size: 15,
         ..request("c", 40, false)
     };
     assert_eq!(
@@ -318,10 +318,10 @@ impl World {
                 self.completed.values_mut().for_each(|is_saved| *is_saved = true);
             }
             Step::DeadLetter => {
-                let dead = queue.dying();
+                let dead = queue.pending_dead_letters();
                 self.dead_letters
                     .extend(dead.iter().flat_map(|dead| dead.offsets.clone()));
-                queue.buried(&dead, i64::MAX);
+                queue.archive_dead(&dead, i64::MAX);
             }
             Step::NewLeader => {
                 *queue = Queue::new(&self.stored, 2, 0, rules);

@@ -31,7 +31,7 @@ fn session_limits_are_enforced_across_shards() {
             }
             1 => {
                 let was_open = model.remove(&number).is_some();
-                assert_eq!(sessions.go_on(&member, CLOSE).is_ok(), was_open, "step {step}");
+                assert_eq!(sessions.advance(&member, CLOSE).is_ok(), was_open, "step {step}");
             }
             _ => {
                 let Some(keys) = model.get_mut(&number) else { continue };

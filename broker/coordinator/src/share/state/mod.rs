@@ -35,6 +35,3 @@ pub fn is_final(error: ResponseError) -> bool {
         FencedLeaderEpoch | FencedStateEpoch | InvalidRequest | UnknownTopicOrPartition
     )
 }
-
-// Aliases kept for API compatibility.
-pub use StateRequest as Ask;

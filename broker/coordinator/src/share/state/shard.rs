@@ -100,7 +100,7 @@ pub(super) struct PendingAppend {
 
 impl Shard {
     /// Handles a request.
-    pub fn ask(&mut self, token: Token, key: &Key, ask: StateRequest, now: Now) {
+    pub fn submit(&mut self, token: Token, key: &Key, ask: StateRequest, now: Now) {
         match self.busy.get(key) {
             Some(waiting) if waiting.len() >= MAX_QUEUED_REQUESTS => {
                 self.reply(Some(token), Err(ResponseError::CoordinatorLoadInProgress.into()), false);

@@ -47,9 +47,9 @@ struct Rig {
 
 impl Rig {
     /// Submits all requests, then commits their appends. Returns each response's start offset or error.
-    fn ask(&mut self, all: impl IntoIterator<Item = StateRequest>) -> Vec<Result<i64, ResponseError>> {
+    fn submit(&mut self, all: impl IntoIterator<Item = StateRequest>) -> Vec<Result<i64, ResponseError>> {
         for (ask, token) in all.into_iter().zip(0..) {
-            self.shard.ask(Token(token), &key(), ask, Now::default());
+            self.shard.submit(Token(token), &key(), ask, Now::default());
         }
         let mut results = Vec::new();
         while let Some(effect) = self.shard.poll_effect() {
@@ -104,7 +104,7 @@ fn newer_leader_and_state_epochs_fence_older_requests() {
     .into_iter()
     .unzip();
     let mut rig = Rig::default();
-    assert_eq!(rig.ask(requests), expected);
+    assert_eq!(rig.submit(requests), expected);
     assert_eq!((rig.shard.weight(), rig.replayed().get(&key())), (0, None));
 }
 
@@ -129,7 +129,7 @@ fn stale_requests_of_deleted_group_do_not_affect_recreated_group() {
     ]
     .into_iter()
     .unzip();
-    assert_eq!(Rig::default().ask(requests.into_iter().map(strict)), expected);
+    assert_eq!(Rig::default().submit(requests.into_iter().map(strict)), expected);
 }
 
 fn with_order_id(request: StateRequest, leader_epoch: i32, sequence: i64) -> StateRequest {
@@ -148,7 +148,7 @@ fn with_order_id(request: StateRequest, leader_epoch: i32, sequence: i64) -> Sta
 fn late_initialize_or_delete_is_fenced_by_newer_initialization() {
     let mut rig = Rig::default();
     // The group is deleted and recreated, so its epochs restart.
-    rig.ask([
+    rig.submit([
         with_order_id(initialize(50), 3, 8),
         with_order_id(StateRequest::Delete, 3, 9),
         with_order_id(initialize(2), 4, 1),
@@ -161,9 +161,9 @@ fn late_initialize_or_delete_is_fenced_by_newer_initialization() {
         with_order_id(initialize(50), 3, 8),
         with_order_id(StateRequest::Delete, 4, 0),
     ];
-    assert_eq!(rig.ask(late), [Err(ResponseError::FencedStateEpoch); 3]);
+    assert_eq!(rig.submit(late), [Err(ResponseError::FencedStateEpoch); 3]);
     assert_eq!(
-        rig.ask([StateRequest::Summary, with_order_id(StateRequest::Delete, 4, 2)]),
+        rig.submit([StateRequest::Summary, with_order_id(StateRequest::Delete, 4, 2)]),
         [Ok(5), Ok(-1)]
     );
 }
@@ -179,24 +179,24 @@ fn new_leader_truncates_state_to_end_of_previous_leader_epoch() {
     };
     let spans = vec![span(6, 9, Span::ACCEPTED, 1), span(12, 13, Span::ACCEPTED, 1)];
     let mut rig = Rig::default();
-    rig.ask([
+    rig.submit([
         initialize(1),
         StateRequest::Read { leader_epoch: 1 },
         write(1, 1, 5, spans),
     ]);
-    assert_eq!(rig.ask([take_over(2, 1, 8)]), [Ok(5)]);
+    assert_eq!(rig.submit([take_over(2, 1, 8)]), [Ok(5)]);
     let stored = rig.replayed().get(&key()).cloned().unwrap();
     assert_eq!(stored.spans, [span(6, 7, Span::ACCEPTED, 1)]);
     assert_eq!(stored.summary.delivery_complete_count, 2);
     // A duplicate request does not undo later progress.
-    assert_eq!(rig.ask([write(1, 2, 20, vec![]), take_over(2, 1, 8)]), [Ok(20); 2]);
-    assert_eq!(rig.ask([take_over(3, 2, 3)]), [Ok(3)]);
+    assert_eq!(rig.submit([write(1, 2, 20, vec![]), take_over(2, 1, 8)]), [Ok(20); 2]);
+    assert_eq!(rig.submit([take_over(3, 2, 3)]), [Ok(3)]);
 }
 
 #[test]
 fn kafka_update_record_is_merged_into_snapshot() {
     let mut rig = Rig::default();
-    rig.ask([initialize(4), write(4, -1, 0, vec![span(0, 9, Span::AVAILABLE, 1)])]);
+    rig.submit([initialize(4), write(4, -1, 0, vec![span(0, 9, Span::AVAILABLE, 1)])]);
     let mut update_key = rig.log[0].0.to_vec();
     update_key[1] = 1;
     let mut out = Writer::new(BytesMut::new(), true);
@@ -229,9 +229,9 @@ fn late_write_does_not_change_delivery_complete_count() {
 #[test]
 fn state_of_deleted_topic_is_removed() {
     let mut rig = Rig::default();
-    rig.ask([initialize(1)]);
+    rig.submit([initialize(1)]);
     rig.shard.forget_topics(|id| id == key().topic_id, Now::default());
-    rig.ask([]);
+    rig.submit([]);
     assert_eq!((rig.shard.get(&key()), rig.replayed().get(&key())), (None, None));
 }
 
@@ -241,12 +241,12 @@ proptest! {
         writes in prop::collection::vec((0..10i64, prop::collection::vec((-2..40i64, -2..9i64, 0..5i8, 0..4i16), 0..5)), 0..8),
     ) {
         let (mut rig, mut settled) = (Rig::default(), Vec::new());
-        rig.ask([initialize(1)]);
+        rig.submit([initialize(1)]);
         for (start, spans) in writes {
             let spans: Vec<_> = spans.into_iter().map(|(at, more, state, count)| span(at, at + more, state, count)).collect();
             settled.extend(spans.iter().filter(|it| it.state >= Span::ACCEPTED).flat_map(|it| it.first..=it.last));
             settled.extend(0..start);
-            rig.ask([write(1, -1, start, spans)]);
+            rig.submit([write(1, -1, start, spans)]);
         }
         let stored = rig.shard.get(&key()).unwrap();
         prop_assert!(stored.spans.windows(2).all(|pair| pair[0].last < pair[1].first));

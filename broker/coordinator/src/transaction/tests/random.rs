@@ -67,7 +67,7 @@ proptest! {
                 _ => None,
             };
             match (step, request) {
-                (_, Some(request)) => _ = history.pending.insert(rig.ask(request.clone()), request),
+                (_, Some(request)) => _ = history.pending.insert(rig.submit(request.clone()), request),
                 (6..=9, _) => rig.commit(),
                 (10..=12, _) => rig.execute_order(|index| (chance >> index) & 9 != 0),
                 (13, _) => rig.fail(ResponseError::NotEnoughReplicas),

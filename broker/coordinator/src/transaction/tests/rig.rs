@@ -59,16 +59,16 @@ impl Rig {
         rig
     }
 
-    pub(super) fn ask(&mut self, ask: TransactionRequest) -> Token {
+    pub(super) fn submit(&mut self, ask: TransactionRequest) -> Token {
         self.last_token += 1;
-        self.shard.ask(Token(self.last_token), ID, ask, self.now);
+        self.shard.submit(Token(self.last_token), ID, ask, self.now);
         self.poll();
         Token(self.last_token)
     }
 
     /// Sends a request and completes all resulting appends and markers.
     pub(super) fn call(&mut self, request: TransactionRequest) -> Result<Producer, ResponseError> {
-        let token = self.ask(request);
+        let token = self.submit(request);
         self.run_until_idle();
         self.reply(token).expect("a response was sent")
     }
@@ -103,7 +103,7 @@ impl Rig {
         match self.orders.pop_front() {
             None => {}
             Some(Order::ProducerId { id }) => {
-                self.shard.producer_id_came(&id, Ok(self.next_id), self.now);
+                self.shard.on_producer_id(&id, Ok(self.next_id), self.now);
                 self.next_id += 1;
             }
             Some(Order::Markers {

@@ -62,7 +62,7 @@ pub(super) async fn read_page(request: &ConsoleRequest, params: &Params) -> Resu
     let mut at_time = Offsets::new();
     if let Some(time) = time.filter(|_| cursor.is_none()) {
         let params: Vec<_> = ends.keys().map(|it| (it.clone(), OffsetSpec::Time(time))).collect();
-        for (partition, offset) in request.client.offsets_at_hand(&params).await? {
+        for (partition, offset) in request.client.offsets_by_partition(&params).await? {
             match offset {
                 Ok(offset) => at_time.extend(offset.map(|offset| (partition, offset))),
                 // Reports the partition as missing, rather than as having no records after that time.

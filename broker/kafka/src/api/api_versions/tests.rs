@@ -38,7 +38,7 @@ fn send(version: i16, body: &[u8]) -> (Bytes, Arc<ConnectionInfo>) {
         shown: Default::default(),
         sequence: Default::default(),
         astray: Default::default(),
-        muting: Default::default(),
+        mute_request: Default::default(),
     });
     let request = Request {
         header,

@@ -128,7 +128,7 @@ impl Harness {
 
     /// Syncs all pending writes.
     pub(super) fn flush(&self) {
-        while self.context.node.go_on() {}
+        while self.context.node.run_once() {}
     }
 
     /// Advances the clock and fires the due timers.
@@ -175,7 +175,7 @@ impl Harness {
             if self.poll(&mut pending) {
                 return self.response::<R>(pending, version);
             }
-            self.context.node.go_on();
+            self.context.node.run_once();
         }
         panic!("expected a response");
     }

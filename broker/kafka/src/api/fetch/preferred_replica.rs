@@ -31,7 +31,7 @@ impl ReplicaSelector {
 
     /// On the leader, returns a follower in the consumer's rack that was recently caught up.
     pub(super) fn select_follower(&self, node: &Node, partition: &Partition, offset: i64) -> Option<i32> {
-        let rack = self.rack.as_deref().filter(|_| partition.has_company())?;
+        let rack = self.rack.as_deref().filter(|_| partition.may_be_replicated())?;
         let image = node.image();
         let is_in_rack = |id: &i32| {
             let broker = image.broker(*id).filter(|broker| !broker.fenced);

@@ -21,8 +21,6 @@ use crate::api::partition_lookup::require_local;
 use crate::api::{Context, leader_hints, remote_epochs};
 use crate::fetch_session::PartitionRequest;
 
-const LOG_TARGET: &str = "broker::api::fetch";
-
 /// The first version that returns the current leader with a leadership error (KIP-951).
 const LEADER_HINT_VERSION: i16 = 16;
 /// The first version that can return a diverging epoch.
@@ -101,7 +99,7 @@ impl Fetch {
                 });
             }
             let is_reset = data.error_code == ResponseError::OffsetOutOfRange.code();
-            let unconfirmed = located.here().filter(|it| is_reset && it.has_company()).cloned();
+            let unconfirmed = located.here().filter(|it| is_reset && it.may_be_replicated()).cloned();
             let has_failed = data.error_code == ResponseError::KafkaStorageError.code();
             let counted = located.here().filter(|_| has_failed || !data.records.is_empty());
             budget.bytes = budget.bytes.saturating_sub(stats.used);
@@ -256,9 +254,9 @@ impl Fetch {
                 // Disk errors that the reader has recorded are logged once, elsewhere.
                 if code == ResponseError::KafkaStorageError
                     && reader.refused().is_none()
-                    && let Some(repeated) = node.may_say("a fetch", &error)
+                    && let Some(repeated) = node.allow_log("a fetch", &error)
                 {
-                    tracing::warn!(target: LOG_TARGET, %partition, %error, repeated, "fetch failed");
+                    tracing::warn!(%partition, %error, repeated, "fetch failed");
                 }
                 partition_error(index, code)
             }

@@ -11,8 +11,6 @@ use uuid::Uuid;
 use weir_config::is_secret;
 use weir_network::connection::Request;
 
-const LOG_TARGET: &str = "broker::api::changes::log";
-
 /// The placeholder for a sensitive value.
 const REDACTED_PLACEHOLDER: &str = "(hidden)";
 /// Client-supplied text is truncated to this length.
@@ -213,34 +211,33 @@ pub(in crate::api) fn log(events: &[Event], request: &Request) {
                 has_tie_breakers,
                 settings,
             } => {
-                tracing::info!(target: LOG_TARGET, topic, partitions, replicas, settings, client, %peer, "topic created");
+                tracing::info!(topic, partitions, replicas, settings, client, %peer, "topic created");
                 if *replicas == 2 && !has_tie_breakers {
                     tracing::warn!(
-                        target: LOG_TARGET,
                         topic,
                         "replication factor 2 without a tie-breaker tolerates no failure: writes stop if either replica is down"
                     );
                 }
             }
             Event::Deleted { topic } => {
-                tracing::info!(target: LOG_TARGET, topic = &**topic, client, %peer, "topic deleted")
+                tracing::info!(topic = &**topic, client, %peer, "topic deleted")
             }
             Event::PartitionsAdded {
                 topic,
                 before,
                 partitions,
             } => {
-                tracing::info!(target: LOG_TARGET, topic = &**topic, before, partitions, client, %peer, "partitions added")
+                tracing::info!(topic = &**topic, before, partitions, client, %peer, "partitions added")
             }
             Event::Set { of, name, value } => {
-                tracing::info!(target: LOG_TARGET, of, name, value, client, %peer, "setting changed")
+                tracing::info!(of, name, value, client, %peer, "setting changed")
             }
-            Event::Unset { of, name } => tracing::info!(target: LOG_TARGET, of, name, client, %peer, "setting removed"),
+            Event::Unset { of, name } => tracing::info!(of, name, client, %peer, "setting removed"),
             Event::Feature { name, level } => {
-                tracing::info!(target: LOG_TARGET, name, level, client, %peer, "feature level changed")
+                tracing::info!(name, level, client, %peer, "feature level changed")
             }
             Event::Unregistered { broker } => {
-                tracing::warn!(target: LOG_TARGET, broker, client, %peer, "broker unregistered; its data directory is abandoned")
+                tracing::warn!(broker, client, %peer, "broker unregistered; its data directory is abandoned")
             }
         }
     }

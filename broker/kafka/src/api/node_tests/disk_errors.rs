@@ -30,9 +30,9 @@ async fn reported_faults(node: &TestNode) -> Vec<(i32, PartitionFault)> {
     let request = DescribeLogDirsRequest::default().with_topics(None);
     let response = node.call(4, &request).await;
     let partitions = response.results[0].topics.iter().flat_map(|topic| &topic.partitions);
-    let trouble = |fields| PartitionFault::from_tagged(fields);
+    let fault = |fields| PartitionFault::from_tagged(fields);
     partitions
-        .filter_map(|it| Some((it.partition_index, trouble(&it.unknown_tagged_fields)?)))
+        .filter_map(|it| Some((it.partition_index, fault(&it.unknown_tagged_fields)?)))
         .collect()
 }
 
@@ -74,7 +74,7 @@ async fn unopenable_partition_reports_fault_and_recovers() {
             .topics()
             .partition("t", 0)
             .expect("the partition is listed");
-        let trouble = partition.trouble().expect("opening the partition fails");
+        let trouble = partition.fault().expect("opening the partition fails");
         assert_eq!(trouble.kind, FaultKind::Unavailable, "{trouble:?}");
         assert!(trouble.reason.contains("/data/t-0"), "{trouble:?}");
         assert_eq!(reported_faults(&node).await, [(0, trouble)]);
@@ -192,11 +192,11 @@ async fn failed_write_and_sync_take_the_partition_offline() {
     let partition = node.context.node.topics().partition("t", 0).unwrap();
     partition.writable().await.unwrap();
     let failures = &node.context.node.flusher().counters().failures;
-    assert_eq!((partition.trouble(), failures.load(Ordering::Relaxed)), (None, 0));
+    assert_eq!((partition.fault(), failures.load(Ordering::Relaxed)), (None, 0));
     disk.fail_next(Fault::WriteError, Path::new("/data/t-0"), 1);
     disk.fail_next(Fault::SyncDataError, Path::new("/data/t-0"), 1);
     node.context.node.append(&partition, &batch(b"refused")).unwrap_err();
-    let trouble = partition.trouble().expect("the partition reports a fault");
+    let trouble = partition.fault().expect("the partition reports a fault");
     assert_eq!(trouble.kind, FaultKind::Failed, "{trouble:?}");
     assert!(
         trouble.reason.contains("sync") && trouble.reason.contains("/data/t-0"),
@@ -219,7 +219,7 @@ async fn reports_failed_metadata_log() {
     node.context.node.append(partition, &batch(b"refused")).unwrap_err();
     let trouble = metadata_fault(&node).await.expect("the partition reports a fault");
     assert_eq!(trouble.kind, FaultKind::Failed, "{trouble:?}");
-    assert_eq!(node.context.node.troubled().len(), 1);
+    assert_eq!(node.context.node.faults().len(), 1);
 }
 
 #[tokio::test]

@@ -81,7 +81,7 @@ fn append(
     let _guard = APPEND_LOCK.lock();
     // Read the epoch first: under another leader, the log may be truncated and grow back to the same length.
     let epoch = partition.leader_epoch();
-    if partition.has_company() && epoch.is_none() {
+    if partition.may_be_replicated() && epoch.is_none() {
         return Err(ResponseError::NotLeaderOrFollower.into());
     }
     if partition.lacks_replicas() {
@@ -97,10 +97,10 @@ fn append(
 }
 
 async fn await_committed(commit: Commit) -> Result<(), ResponseError> {
-    commit.hurry();
+    commit.expedite();
     match commit.done().await {
         Committed::Yes => Ok(()),
-        Committed::Overruled | Committed::Never | Committed::Unknown => Err(ResponseError::RequestTimedOut),
+        Committed::Overwritten | Committed::Never | Committed::Unknown => Err(ResponseError::RequestTimedOut),
     }
 }
 

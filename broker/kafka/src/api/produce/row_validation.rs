@@ -92,7 +92,7 @@ pub(super) fn check(
                 format!("the key is longer than {MAX_KEY_BYTES} bytes"),
             ));
         }
-        if !tables::says_end(&record.headers) {
+        if !tables::has_valid_expiry(&record.headers) {
             let problem = "the header 'expires' must be milliseconds since 1970 as decimal text";
             return Some((RejectionCause::InvalidExpires, problem.to_owned()));
         }

@@ -5,7 +5,7 @@ use consensus::AppendError;
 use kafka_protocol::error::ResponseError;
 use node::Partition;
 use storage::record_batch::{ProducedBatch, Records};
-use weir_registry::{Demand, NotTaken};
+use weir_registry::{Demand, ValueRejection};
 
 use super::error::record_error;
 use super::{Context, NotAppended, ProduceError, ValidationSite, validation_pool};
@@ -41,8 +41,8 @@ pub(super) fn check(
         }
         ValidationSite::Pool => match registry.check(demand, values) {
             Ok(()) => return Ok(()),
-            Err(NotTaken::NotYet(reason)) => return Err(not_ready(reason).into()),
-            Err(NotTaken::Unfit(index, error)) => (index as i32, error),
+            Err(ValueRejection::NotYet(reason)) => return Err(not_ready(reason).into()),
+            Err(ValueRejection::Unfit(index, error)) => (index as i32, error),
         },
     };
     if matches!(

@@ -20,8 +20,6 @@ use weir_metrics::Sharded;
 
 use super::{NotAppended, ValidationSite};
 
-const LOG_TARGET: &str = "broker::api::produce::heavy";
-
 /// The maximum decompressed size of a batch that is validated on the connection's task.
 const MAX_INLINE_BYTES: usize = 1 << 20;
 /// The maximum size of a batch that is recompressed on the connection's task.
@@ -252,7 +250,7 @@ impl ValidationPool {
                 // The connection may be gone.
                 Ok(Some(result)) => drop(sender.send(result)),
                 Ok(None) => {}
-                Err(error) => tracing::error!(target: LOG_TARGET, %error, "the batch validation task failed"),
+                Err(error) => tracing::error!(%error, "the batch validation task failed"),
             }
         });
         receiver

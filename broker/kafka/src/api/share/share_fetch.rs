@@ -64,7 +64,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         let quota_cap = if client.has_read_too_much() {
             0
         } else {
-            client.most_read()
+            client.max_fetch_bytes()
         };
         body.limits.max_bytes = body.limits.max_bytes.min(i32::try_from(quota_cap).unwrap_or(i32::MAX));
     }
@@ -172,7 +172,7 @@ fn update_session(
         }
         match opens {
             true => sessions.open(&member, Arc::downgrade(&request.connection))?,
-            false => sessions.go_on(&member, body.epoch)?,
+            false => sessions.advance(&member, body.epoch)?,
         }
         let forgotten = if opens { &[] } else { &body.forgotten[..] };
         match is_fetch {
@@ -296,7 +296,7 @@ impl ShareCall {
                 member: self.member.id.clone(),
                 max_records: limits.max_records.into(),
                 is_exact: limits.acquire_mode == ACQUIRE_MODE_RECORD_LIMIT,
-                lot_size: limits.batch_size.into(),
+                batch_size: limits.batch_size.into(),
             },
             rules: self.rules.clone(),
             min_bytes: max_bytes.min(limits.min_bytes.max(0) as u64),
@@ -308,7 +308,7 @@ impl ShareCall {
     fn add_fetched(&mut self, id: Place, mut fetched: PartitionResponse) {
         let has_failed = fetched.not_fetched.is_some();
         let is_due = manager::with_sessions(&self.context, &self.member, |sessions| {
-            sessions.tells(&self.member, id, has_failed)
+            sessions.must_report(&self.member, id, has_failed)
         });
         if is_due || !fetched.acquired.is_empty() {
             let result = self.results.entry(id).or_default();

@@ -507,5 +507,5 @@ async fn locked_shard_does_not_block_other_members_or_partitions() {
     let node = TestNode::start(&[]);
     node.create_topic("jobs", 1, &[]).await;
     let topic_id = node.context.node.image().topic("jobs").unwrap().id;
-    manager::test_support::use_beside_locked_shards(&node.context, topic_id);
+    manager::test_support::use_while_shards_locked(&node.context, topic_id);
 }

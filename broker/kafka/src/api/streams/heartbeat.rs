@@ -73,7 +73,7 @@ fn call_coordinator(
     let mut missing = None;
     let handle = |shard: &mut Shard, token, now: Now| {
         shard.streams_group_heartbeat(token, checked, now);
-        *wants_description = shard.asks_for_topology_description(checked, now);
+        *wants_description = shard.needs_topology_description(checked, now);
         // If too many creations are running, a later heartbeat starts this one.
         if let Ok(permit) = Arc::clone(&context.creation_permits).try_acquire_owned() {
             let topics = shard.take_missing_topics(&body.group_id, now);

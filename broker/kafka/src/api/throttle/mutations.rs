@@ -90,7 +90,7 @@ fn charge(client: &Client, topics: &[(String, usize)], is_strict: bool) -> (BTre
             pause_ms = client.charge(Kind::Mutation, partitions);
             continue;
         }
-        let verdict = client.ask(Kind::Mutation, partitions);
+        let verdict = client.try_charge(Kind::Mutation, partitions);
         if !verdict.is_granted {
             refused.insert(of_topic[0].0.clone());
             pause_ms = verdict.pause_ms;

@@ -83,7 +83,7 @@ async fn send<R: CodecRequest>(node: &TestNode, version: i16, body: &R) -> (Opti
         Outcome::Ready(response) => Some(decode(response, version)),
         _ => None,
     };
-    (answer, connection.muting.take().is_some())
+    (answer, connection.mute_request.take().is_some())
 }
 
 #[tokio::test]
@@ -186,7 +186,7 @@ async fn producer_over_quota_is_served_then_throttled() {
     let throttle = |came| ByteThrottle::new(Some(node.context.quotas.clone()), came);
     let connection = throttle(30_000);
     assert_eq!(connection.pause(&other, "http"), None);
-    connection.came(30_000);
+    connection.record_received(30_000);
     assert!(throttle(0).pause(&other, "redis") > Some(Duration::from_secs(20_000)));
     assert_eq!(throttle(1 << 30).pause(&Identity::node(), "http"), None);
     // Removing the quota ends the throttling.

@@ -15,7 +15,7 @@ use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeA
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeAclsResponse};
 use kafka_protocol::protocol::StrBytes;
 use node::metadata::decide::MAX_RECORDS_PER_OPERATION;
-use node::metadata::features::{NOT_UPGRADED, knows_security};
+use node::metadata::features::{NOT_UPGRADED, supports_security};
 use node::metadata::image::Image;
 use node::metadata::record::{MAX_STRING_LEN, Record, RemoveAccessControlEntryRecord};
 use security::acl::{Filter, Names, Operation, Pattern, Permission, ResourceType, Rule};
@@ -96,7 +96,7 @@ pub fn create_acls(
     let mut total: usize = acls()
         .map(|it| acl_limit_units([&it.resource_name, &it.principal, &it.host]))
         .sum();
-    let (mut records, is_upgraded) = (Vec::new(), knows_security(image));
+    let (mut records, is_upgraded) = (Vec::new(), supports_security(image));
     let mut create = |creation: &AclCreation| {
         let rule = created_rule(creation).ok_or_else(|| ApiError::invalid_request(INVALID_CODE_MESSAGE))?;
         rule.check()

@@ -11,7 +11,7 @@ use kafka_protocol::messages::alter_client_quotas_response::{EntityData, EntryDa
 use kafka_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 use kafka_protocol::protocol::StrBytes;
 use node::metadata::decide::MAX_RECORDS_PER_OPERATION;
-use node::metadata::features::{NOT_UPGRADED, knows_security};
+use node::metadata::features::{NOT_UPGRADED, supports_security};
 use node::metadata::image::Image;
 use node::metadata::record::{ClientQuotaRecord, EntityPart, Record};
 use security::quota::Kind;
@@ -102,7 +102,7 @@ fn alter(image: &Image, parts: &[EntityPart], ops: &[OpData], capacity: &mut usi
 }
 
 fn check_new_entity(image: &Image, parts: &[EntityPart], capacity: &mut usize) -> Result<(), ApiError> {
-    if !knows_security(image) {
+    if !supports_security(image) {
         return Err(ApiError::new(ResponseError::UnsupportedVersion, NOT_UPGRADED));
     }
     if parts

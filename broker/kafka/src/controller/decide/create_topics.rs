@@ -12,8 +12,8 @@ use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
 use node::metadata::decide::assignment::limited_partitions;
 use node::metadata::decide::{
-    ConfigBudget, MAX_PARTITIONS_PER_OPERATION, MAX_RECORDS_PER_OPERATION, MadeTopic, NewTopic, TopicIds,
-    check_lengths, check_name, counted_records, create_topic, says_table, too_many_partitions,
+    ConfigBudget, MAX_PARTITIONS_PER_OPERATION, MAX_RECORDS_PER_OPERATION, NewTopic, TopicIds, ValidatedTopic,
+    check_lengths, check_name, counted_records, create_topic, is_table_config, too_many_partitions,
 };
 use node::metadata::image::Overrides;
 use uuid::Uuid;
@@ -86,7 +86,7 @@ fn create(
     existing: usize,
     budget: &mut ConfigBudget,
     ids: &mut TopicIds<'_>,
-) -> Result<(MadeTopic, CreatableTopicResult), ApiError> {
+) -> Result<(ValidatedTopic, CreatableTopicResult), ApiError> {
     // Name errors take precedence over config errors.
     check_name(&context.plain(), &topic.name)?;
     let assignments = topic.assignments.iter().map(|assignment| {
@@ -113,7 +113,7 @@ fn create(
 
 /// A table is uncompressed by default, so that reading a row does not decompress its batch. A link's mirror keeps its source's settings.
 fn with_table_defaults(mut overrides: Overrides) -> Overrides {
-    if says_table(&overrides) && !overrides.contains_key("weir.link") {
+    if is_table_config(&overrides) && !overrides.contains_key("weir.link") {
         let compression = overrides.entry("compression.type".to_owned());
         compression.or_insert_with(|| "uncompressed".to_owned());
     }

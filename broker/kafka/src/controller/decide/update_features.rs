@@ -10,7 +10,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::Decision;
 use node::metadata::features::{
-    METADATA_VERSION, NEEDS_LEVEL_2, SUPPORTED, WEIR, WEIR_VERSION, is_level_of_kafka_4_4, knows_kafka_4_4,
+    METADATA_VERSION, NEEDS_LEVEL_2, SUPPORTED, WEIR, WEIR_VERSION, is_level_of_kafka_4_4, supports_kafka_4_4,
 };
 use node::metadata::image::Image;
 use node::metadata::record::{FeatureLevelRecord, Record};
@@ -34,7 +34,7 @@ pub fn update_features(
 ) -> Decision<UpdateFeaturesResponse> {
     let mut records = Vec::new();
     let reaches_level_2 = |it: &FeatureUpdateKey| *it.feature == *WEIR_VERSION && it.max_version_level >= 2;
-    let is_upgraded = knows_kafka_4_4(image) || request.feature_updates.iter().any(reaches_level_2);
+    let is_upgraded = supports_kafka_4_4(image) || request.feature_updates.iter().any(reaches_level_2);
     for update in &request.feature_updates {
         match update_feature(image, update, version) {
             Ok(Some(_)) if !is_upgraded && is_level_of_kafka_4_4(&update.feature, update.max_version_level) => {

@@ -108,7 +108,7 @@ pub fn metadata(view: &View<'_>, request: &MetadataRequest, version: i16) -> Met
     };
     let runs = |broker: &Broker| !broker.fenced && !view.leaders.has_stopped(broker.id);
     let is_listed =
-        |(broker, _): &(&Broker, _)| runs(broker) || leads(broker.id) || view.leaders.leads_though_fenced(broker.id);
+        |(broker, _): &(&Broker, _)| runs(broker) || leads(broker.id) || view.leaders.is_fenced_leader(broker.id);
     let brokers: Vec<_> = view.brokers(true).filter(is_listed).collect();
     let operations = all_operations(ResourceType::Topic, request.include_topic_authorized_operations);
     // As in Kafka, unknown topic names get authorized operations too, but unknown ids do not.

@@ -60,7 +60,7 @@ pub trait PartitionLeaders {
     }
 
     /// Whether a fenced broker is still running and leading a partition.
-    fn leads_though_fenced(&self, _broker: i32) -> bool {
+    fn is_fenced_leader(&self, _broker: i32) -> bool {
         false
     }
 

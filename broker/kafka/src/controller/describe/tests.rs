@@ -253,7 +253,7 @@ fn fenced_leader_is_listed_regardless_of_requested_topics() {
             RecordedLeaders.leaders(topic)
         }
 
-        fn leads_though_fenced(&self, broker: i32) -> bool {
+        fn is_fenced_leader(&self, broker: i32) -> bool {
             broker == 2
         }
     }

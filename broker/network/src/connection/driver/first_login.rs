@@ -43,7 +43,7 @@ impl<S: Service> Connection<S> {
                 }
                 let declared = self.frames.declared().ok().flatten();
                 if let Some(size) = declared.filter(|size| *size > MAX_UNRESERVED_BYTES && !has_permit) {
-                    permits.push(self.incoming.room_for(size).await);
+                    permits.push(self.incoming.reserve_frame(size).await);
                     has_permit = true;
                 }
                 self.read_some(declared).await?;
@@ -60,7 +60,7 @@ impl<S: Service> Connection<S> {
             if session.has_failed() {
                 // kafka-python discards a response that arrives together with EOF, and would not report the reason.
                 _ = tokio::time::timeout(FAILURE_LINGER, self.read_some(None)).await;
-                return Err(Ended::NotLetIn);
+                return Err(Ended::AuthenticationFailed);
             }
         }
         let limits = &self.shared.limits;
@@ -71,7 +71,7 @@ impl<S: Service> Connection<S> {
 
     /// Only SASL tokens may be large.
     fn max_login_frame(&self, session: &Session) -> usize {
-        let max_bytes = self.incoming.most_login_bytes();
+        let max_bytes = self.incoming.max_login_bytes();
         if session.is_new() {
             max_bytes.min(MAX_UNRESERVED_BYTES)
         } else {
@@ -116,7 +116,11 @@ impl<S: Service> Connection<S> {
 
     /// After SaslHandshake v0, SASL tokens have only a size prefix and no header.
     async fn handle_raw_token(&mut self, session: &Session, token: Bytes) -> Result<(), Ended> {
-        let reply = session.step(token).await.map_err(|_| Ended::NotLetIn)?.reply;
+        let reply = session
+            .step(token)
+            .await
+            .map_err(|_| Ended::AuthenticationFailed)?
+            .reply;
         // GSSAPI ends with the client's message, whereas PLAIN ends with an empty reply.
         if reply.is_empty() && session.uses_gssapi() {
             return Ok(());

@@ -13,14 +13,14 @@ use super::Connection;
 
 /// A mute request that the connection's task has not picked up yet.
 #[derive(Debug, Default)]
-pub struct Muting {
+pub struct MuteRequest {
     is_requested: AtomicBool,
     until: Mutex<Option<Instant>>,
 }
 
-impl Muting {
+impl MuteRequest {
     /// Stops reading requests for `pause`. Call it while handling a request, because it does not wake the task.
-    pub fn ask(&self, pause: Duration) {
+    pub fn mute(&self, pause: Duration) {
         let mut until = self.until.lock();
         *until = (*until).max(Instant::now().checked_add(pause));
         self.is_requested.store(true, Relaxed);
@@ -41,7 +41,7 @@ impl<S: Service> Connection<S> {
     /// Starts a requested mute or ends an expired one. A frame that already holds memory is dispatched first.
     pub(super) fn poll_mute(&mut self, cx: &mut Context<'_>) {
         if self.charge.is_none()
-            && let Some(until) = self.info.muting.take()
+            && let Some(until) = self.info.mute_request.take()
         {
             let before = self.muted.as_ref().map(|pause| pause.deadline());
             let until = before.map_or(until.into(), |before| before.max(until.into()));

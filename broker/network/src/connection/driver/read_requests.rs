@@ -213,7 +213,7 @@ impl<S: Service> Connection<S> {
         let metrics = &self.shared.metrics;
         metrics.network.budget_waits.increment(1);
         metrics.limits.reached(Limit::QueuedMaxRequestBytes);
-        self.shared.service.press();
+        self.shared.service.on_memory_pressure();
         false
     }
 

@@ -10,7 +10,7 @@ use tokio::io::Interest;
 use weir_metrics::Limit;
 
 use super::super::budget::MemoryCharge;
-use super::super::limits::{CONTENDED, LEAST_READ, Limits, OVERDRAFT, SLOWEST_BYTES_PER_SECOND};
+use super::super::limits::{CONTENDED, Limits, MIN_READ_BYTES, OVERDRAFT, SLOWEST_BYTES_PER_SECOND};
 use super::super::service::Service;
 use super::{Connection, Ended};
 
@@ -54,7 +54,7 @@ impl<S: Service> Connection<S> {
             return false;
         }
         let (since, sent_before) = *self.stalled_since.get_or_insert((now, self.bytes_sent));
-        if self.bytes_sent - sent_before >= LEAST_READ {
+        if self.bytes_sent - sent_before >= MIN_READ_BYTES {
             self.stalled_since = Some((now, self.bytes_sent));
             return false;
         }
@@ -63,7 +63,7 @@ impl<S: Service> Connection<S> {
 
     /// Whether response memory is exhausted and this connection holds a significant amount.
     fn hogs_response_memory(&self) -> bool {
-        self.responses.must_drain() && self.output.buffered_bytes() + self.ready_memory >= LEAST_READ
+        self.responses.must_drain() && self.output.buffered_bytes() + self.ready_memory >= MIN_READ_BYTES
     }
 
     /// Schedules an early timer check if this client's unread responses hold memory that others need.
@@ -146,7 +146,7 @@ impl<S: Service> Connection<S> {
     fn frame_timeout_divisor(&self) -> u32 {
         match &self.charge {
             Some(charge) if charge.is_overdrawn() => OVERDRAFT.0,
-            _ if self.output.buffered_bytes() + self.ready_memory >= LEAST_READ => CONTENDED.0,
+            _ if self.output.buffered_bytes() + self.ready_memory >= MIN_READ_BYTES => CONTENDED.0,
             _ if self.step_started.is_some() || self.paused_by.is_some() || self.budget_wait.is_some() => CONTENDED.0,
             _ => 1,
         }

@@ -15,13 +15,13 @@ impl Cluster {
     /// Runs until shutdown.
     pub(super) fn run_gossip(&self) {
         while let Some(node) = self.node().filter(|_| !self.is_stopping()) {
-            let (reachable, unreachable) = node.heard_and_unheard();
+            let (reachable, unreachable) = node.split_by_liveness();
             for node_id in unreachable {
                 if let Some(led) = reachable
                     .iter()
                     .find_map(|via| self.fetch_leader_reports(*via, node_id))
                 {
-                    node.hear_of(node_id, led);
+                    node.record_gossip(node_id, led);
                 }
             }
             self.sleep_unless_stopping(GOSSIP_INTERVAL);

@@ -22,8 +22,6 @@ use crate::peers::bootstrap::{Decision, decide};
 use crate::peers::call::{Endpoint, PeerRequest, PeerResponse};
 use crate::peers::dial::UNREACHABLE_GRACE;
 
-const LOG_TARGET: &str = "broker::peers::cluster::join";
-
 /// How long a restarted broker waits for a controller before it serves without one.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long startup waits to learn the partition leaders. Peers must reconnect and may need elections.
@@ -78,7 +76,7 @@ impl Cluster {
                     let cluster_id = topic_id::encode(Uuid::new_v4());
                     self.write_identity(disk, data_dir, &cluster_id, None)?;
                     self.cluster_id.store(Arc::new(cluster_id.clone()));
-                    tracing::info!(target: LOG_TARGET, cluster_id, "bootstrapping a new cluster");
+                    tracing::info!(cluster_id, "bootstrapping a new cluster");
                     return Ok(Joined(()));
                 }
                 Decision::Join(cluster_id) => {
@@ -96,7 +94,7 @@ impl Cluster {
                             let identity = ClusterIdentity { directory, first, own };
                             self.write_identity(disk, data_dir, &cluster_id, Some(identity))?;
                             self.cluster_id.store(Arc::new(cluster_id.clone()));
-                            tracing::info!(target: LOG_TARGET, cluster_id, "joining a cluster");
+                            tracing::info!(cluster_id, "joining a cluster");
                             return Ok(Joined(()));
                         }
                         Some(PeerResponse::Refused(reason)) => return Err(ClusterError::Refused(reason)),
@@ -109,13 +107,16 @@ impl Cluster {
             if let Some(error) = last_error.filter(|_| logged_errors.len() < MAX_LOGGED_ERRORS)
                 && logged_errors.insert(error.clone())
             {
-                tracing::warn!(target: LOG_TARGET, error, "cannot connect to another node");
+                tracing::warn!(error, "cannot connect to another node");
             }
             if warn_at.take_if(|at| *at <= Instant::now()).is_some() {
-                tracing::warn!(target: LOG_TARGET, reason, "cannot join the cluster yet: check that all nodes have started and that --cluster has their peer addresses");
+                tracing::warn!(
+                    reason,
+                    "cannot join the cluster yet: check that all nodes have started and that --cluster has their peer addresses"
+                );
             }
             if logged != reason {
-                tracing::info!(target: LOG_TARGET, reason, "waiting for the other nodes");
+                tracing::info!(reason, "waiting for the other nodes");
                 logged = reason;
             }
             self.sleep_unless_stopping(RETRY_INTERVAL);
@@ -187,12 +188,12 @@ impl Cluster {
                 continue;
             }
             // If no peer connects to this node, it may have been replaced.
-            if is_registered(&node.image(), &registration) && !node.heard_and_unheard().0.is_empty() {
-                tracing::warn!(target: LOG_TARGET, "there is no controller: serving with the metadata on this node's disk");
+            if is_registered(&node.image(), &registration) && !node.split_by_liveness().0.is_empty() {
+                tracing::warn!("there is no controller: serving with the metadata on this node's disk");
                 return Ok(());
             }
             // Clients cannot reach this node yet, so it must not lead.
-            node.hand_over(&mut node.begin_hand_over());
+            node.hand_over(&mut node.begin_leader_transfers());
         };
         let mut applied = node.applied();
         _ = self
@@ -212,7 +213,6 @@ impl Cluster {
             }
             if !std::mem::replace(&mut logged, true) {
                 tracing::info!(
-                    target: LOG_TARGET,
                     known,
                     wanted,
                     "waiting for all nodes in --cluster to register and become voters; remove any node that has left from the list"
@@ -241,13 +241,13 @@ impl Cluster {
             };
             match response {
                 Some(PeerResponse::Done { applied }) => return applied,
-                Some(PeerResponse::Refused(reason)) if node.may_say("registering", &reason).is_some() => {
-                    tracing::error!(target: LOG_TARGET, reason, "the controller rejected this node");
+                Some(PeerResponse::Refused(reason)) if node.allow_log("registering", &reason).is_some() => {
+                    tracing::error!(reason, "the controller rejected this node");
                 }
                 _ => {}
             }
             if !std::mem::replace(&mut logged, true) {
-                tracing::info!(target: LOG_TARGET, "waiting for the controller");
+                tracing::info!("waiting for the controller");
             }
             self.sleep_unless_stopping(RETRY_INTERVAL);
         }
@@ -273,7 +273,10 @@ impl Cluster {
                 return;
             }
             if brokers != logged {
-                tracing::info!(target: LOG_TARGET, ?brokers, "waiting for brokers to join with their adopted or restored partitions");
+                tracing::info!(
+                    ?brokers,
+                    "waiting for brokers to join with their adopted or restored partitions"
+                );
                 logged = brokers;
             }
             self.sleep_unless_stopping(RETRY_INTERVAL);
@@ -283,7 +286,7 @@ impl Cluster {
     /// Waits briefly to learn the partition leaders, so that the first clients get complete metadata.
     fn await_leaders(&self, node: &Node) {
         let started = Instant::now();
-        while !node.has_heard_all_leaders() && started.elapsed() < LEADER_WAIT_TIMEOUT && !self.is_stopping() {
+        while !node.has_seen_all_leaders() && started.elapsed() < LEADER_WAIT_TIMEOUT && !self.is_stopping() {
             self.sleep_unless_stopping(LEADER_POLL_INTERVAL);
         }
     }
@@ -298,7 +301,6 @@ impl Cluster {
             }
             if !std::mem::replace(&mut logged, true) {
                 tracing::warn!(
-                    target: LOG_TARGET,
                     "no address in --cluster leads to this node, so the other nodes cannot reach it: set --peer-listen HOST:PORT"
                 );
             }

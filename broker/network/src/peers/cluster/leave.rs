@@ -82,7 +82,7 @@ impl Cluster {
         self.peer_port.interrupt();
         let Some(node) = self.node() else { return };
         let peers = node.peers().connected();
-        peers.iter().for_each(|peer| node.doubt_peer(*peer));
+        peers.iter().for_each(|peer| node.suspect_peer(*peer));
         // Each peer closes its own stream and redials.
         wait_until(|| !peers.iter().any(|peer| self.streams.is_alive(*peer)));
         sleep(REDIAL_TIME);

@@ -10,8 +10,6 @@ use weir_config::BrokerConfig;
 use super::Cluster;
 use super::spawn;
 
-const LOG_TARGET: &str = "broker::peers::cluster::renew";
-
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Cluster {
@@ -24,10 +22,9 @@ impl Cluster {
     pub fn recall_tls(&self, stored: &BrokerConfig) {
         let wanted = stored.cluster.as_ref().and_then(|cluster| cluster.tls.as_ref());
         if let (Some(tls), Some(wanted)) = (self.tls(), wanted.filter(|it| Some(*it) != self.config.tls.as_ref()))
-            && let Err(error) = tls.begin_anew(&wanted.properties)
+            && let Err(error) = tls.reinitialize(&wanted.properties)
         {
             tracing::error!(
-                target: LOG_TARGET,
                 "cannot apply the dynamic TLS settings for peer connections: {error}; the static settings stay in effect"
             );
         }
@@ -39,7 +36,6 @@ impl Cluster {
         };
         if config.allows_plaintext {
             tracing::warn!(
-                target: LOG_TARGET,
                 "weir.peer.plaintext.allowed is set, so an attacker between two nodes can downgrade them to plaintext: remove it once \
                  all nodes use TLS"
             );
@@ -50,19 +46,21 @@ impl Cluster {
                 cluster.sleep_unless_stopping(RELOAD_INTERVAL);
                 let config = cluster.live_config();
                 let wanted = config.as_ref().and_then(|config| config.cluster.as_ref()?.tls.as_ref());
-                let changed = wanted.map(|it| &it.properties).filter(|it| !tls.goes_by(it));
+                let changed = wanted.map(|it| &it.properties).filter(|it| !tls.uses_properties(it));
                 let applied = changed.map(|changed| tls.reconfigure(changed));
                 let reloaded = tls.reload();
                 if matches!(applied, Some(Ok(()))) || matches!(reloaded, Ok(true)) {
-                    tracing::info!(target: LOG_TARGET, "reloaded certificates and keys for peer connections");
+                    tracing::info!("reloaded certificates and keys for peer connections");
                 }
                 let problem = applied
                     .and_then(Result::err)
                     .or(reloaded.err())
                     .map(|error| error.to_string());
                 if let Some(problem) = problem.as_ref().filter(|_| problem != last_error) {
-                    tracing::error!(target: LOG_TARGET, "cannot reload TLS for peer connections: {problem}; the previous \
-                        configuration stays in effect");
+                    tracing::error!(
+                        "cannot reload TLS for peer connections: {problem}; the previous \
+                        configuration stays in effect"
+                    );
                 }
                 last_error = problem;
             }

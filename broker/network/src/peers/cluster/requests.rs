@@ -16,8 +16,6 @@ use crate::peers::bootstrap::NodeState;
 use crate::peers::call::{CallError, PeerRequest, PeerResponse, RequestOrigin, TableChange, call_peer};
 use crate::peers::handshake::Purpose;
 
-const LOG_TARGET: &str = "broker::peers::cluster::ask";
-
 /// Timeout for [`PeerRequest::State`], which never waits.
 const STATE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for a request that changes the metadata.
@@ -114,15 +112,15 @@ impl Cluster {
                     candidates.extend(controller.filter(|id| *id != self.node_id))
                 }
                 Ok((PeerResponse::Later(reason), _)) => {
-                    tracing::debug!(target: LOG_TARGET, id, reason, "a node is not ready to respond")
+                    tracing::debug!(id, reason, "a node is not ready to respond")
                 }
                 Ok((response, body)) => return ControllerReply::Response(response, body),
                 Err(CallError::NotSent(error)) => {
-                    tracing::debug!(target: LOG_TARGET, id, %error, "cannot send a request to a node")
+                    tracing::debug!(id, %error, "cannot send a request to a node")
                 }
                 // The request may have been executed, so only the client can decide to retry it.
                 Err(CallError::NoResponse(error)) => {
-                    tracing::debug!(target: LOG_TARGET, id, %error, "a node did not respond");
+                    tracing::debug!(id, %error, "a node did not respond");
                     if matches!(request, PeerRequest::Request { .. }) {
                         return ControllerReply::Unknown;
                     }
@@ -177,7 +175,7 @@ impl Cluster {
         let waiting = others.map(|broker| {
             let (node, id) = (&node, broker.id);
             // A broker that is fenced and unreachable from all nodes has already lost its lease.
-            let may_serve = move || node.is_known_to_run(id) || (!broker.fenced && !node.has_stopped(id));
+            let may_serve = move || node.is_known_alive(id) || (!broker.fenced && !node.has_stopped(id));
             async move {
                 while may_serve() && !self.has_applied(id, until).await {
                     tokio::time::sleep(RETRY_BACKOFF).await;

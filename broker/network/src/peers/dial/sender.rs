@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, BytesMut};
-use node::peers::{Courier, Outbox};
+use node::peers::{InlineSender, Outbox};
 use parking_lot::Mutex;
 
 use super::parts;
@@ -59,7 +59,7 @@ impl PeerSender {
     }
 }
 
-impl Courier for PeerSender {
+impl InlineSender for PeerSender {
     fn carry(&self, outbox: &Outbox) -> bool {
         let now = Instant::now();
         let Some(mut state) = self.0.try_lock().filter(|it| it.last_sent + MIN_INLINE_INTERVAL <= now) else {

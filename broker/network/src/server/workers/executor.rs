@@ -25,7 +25,6 @@ use tokio::runtime::{Handle, Runtime};
 
 use super::{SHUTDOWN_TIMEOUT, mark_as_worker};
 
-const LOG_TARGET: &str = "broker::server::workers";
 /// A thread that is in the same poll at two successive checks is replaced.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Per worker. In practice fewer threads block, because requests for a hung disk are rejected after a few seconds.
@@ -140,7 +139,7 @@ impl Executor {
                     executor.blocked_threads.fetch_sub(1, Relaxed);
                     return;
                 }
-                tracing::debug!(target: LOG_TARGET, thread = executor.name, "replaced a blocked connection thread");
+                tracing::debug!(thread = executor.name, "replaced a blocked connection thread");
             }
             mark_as_worker(Some(executor.clone()));
             executor.run();
@@ -248,7 +247,7 @@ pub(super) fn supervise(executors: &[Arc<Executor>], is_stopping: impl Fn() -> b
                 && executor.blocked_threads.load(Relaxed) < MAX_BLOCKED_THREADS
                 && let Err(error) = executor.start_thread(Some(poll_seq))
             {
-                tracing::debug!(target: LOG_TARGET, %error, "cannot replace a blocked connection thread");
+                tracing::debug!(%error, "cannot replace a blocked connection thread");
             }
         }
     }

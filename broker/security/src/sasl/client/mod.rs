@@ -65,7 +65,6 @@ impl Client {
     }
 
     /// A clone that logs in to the broker on `host`. GSSAPI works only with such a clone.
-    #[doc(hidden)]
     pub fn for_host(&self, host: &str) -> Self {
         Client {
             secret: self.secret.clone(),
@@ -74,7 +73,6 @@ impl Client {
     }
 
     /// With GSSAPI, the keytab or ticket cache that logins read. It is empty for the default cache.
-    #[doc(hidden)]
     pub fn kerberos_file(&self) -> Option<&str> {
         match &*self.secret {
             Secret::Kerberos(initiator) => Some(initiator.file()),

@@ -133,7 +133,9 @@ impl From<GssError> for Refusal {
     fn from(error: GssError) -> Self {
         let reason = error.to_string().replace(char::is_control, " ");
         let mut refusal = invalid(reason.chars().take(MAX_REASON_CHARS).collect::<String>());
-        refusal.told.extend(error.cause().map(|cause| format!(": {cause}")));
+        refusal
+            .client_message
+            .extend(error.cause().map(|cause| format!(": {cause}")));
         refusal
     }
 }

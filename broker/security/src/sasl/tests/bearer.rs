@@ -143,7 +143,7 @@ fn validates_issuer_audience_lifetime_and_subject() {
     ] {
         let refusal = server.check_bearer(&signer.token(changes), NOW_MS).unwrap_err();
         assert!(refusal.reason.contains(reason), "{reason}: {refusal:?}");
-        assert_eq!(refusal.told, r#"{"status":"invalid_token"}"#);
+        assert_eq!(refusal.client_message, r#"{"status":"invalid_token"}"#);
     }
     assert!(server.check_password("alice", "secret", NOW_MS).is_err());
 }

@@ -21,7 +21,7 @@ fn plain_matches_rfc_4616_examples() {
         "tim"
     );
     let refusal = authenticate(&server, "PLAIN", b"Ursel\0Kurt\0xipj3plmq").unwrap_err();
-    assert!(refusal.told.contains("authorization id"), "{refusal:?}");
+    assert!(refusal.client_message.contains("authorization id"), "{refusal:?}");
     assert_eq!(
         authenticate(&server, "PLAIN", b"Kurt\0Kurt\0xipj3plmq").unwrap(),
         "Kurt"
@@ -42,7 +42,7 @@ fn plain_rejects_malformed_messages_and_wrong_passwords() {
         (b"\0broker\0own", "Invalid username or password"),
     ] {
         let refusal = authenticate(&server, "PLAIN", message).unwrap_err();
-        assert!(refusal.told.contains(expected), "{refusal:?}");
+        assert!(refusal.client_message.contains(expected), "{refusal:?}");
     }
 }
 
@@ -58,7 +58,7 @@ fn password_is_accepted_only_if_its_mechanism_is_enabled() {
         let server = with_users(mechanisms, &stored);
         assert_eq!(server.check_password("tim", "tanstaaftanstaaf", NOW_MS).is_ok(), tim);
         assert_eq!(server.check_password("alice", "secret", NOW_MS).is_ok(), alice);
-        assert_eq!(server.admits_anybody(), alice);
+        assert_eq!(server.can_authenticate(), alice);
         assert!(server.check_bearer("a.b.c", NOW_MS).is_err());
     }
 }

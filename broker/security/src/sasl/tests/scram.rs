@@ -178,7 +178,7 @@ async fn unknown_user_and_wrong_password_get_same_error() {
         let unknown = log_in(&client(mechanism, "bob\n", "sécret"), &server)
             .await
             .unwrap_err();
-        assert_eq!(wrong.told, unknown.told);
+        assert_eq!(wrong.client_message, unknown.client_message);
         assert_ne!(wrong.reason, unknown.reason);
         assert_eq!(unknown.user.as_deref(), Some("bob\u{fffd}"));
     }

@@ -93,8 +93,8 @@ fn startup_reconfiguration_allows_new_subject_but_not_expired_certificate() {
     let (root, other) = (Authority::new("root"), Authority::new("other"));
     let server = Server::new(&root.issue("b", &["localhost"])).unwrap();
     let expired = root.issue_for_years((2020, 2021), "b", &["localhost"]);
-    assert_contains(server.begin_anew(&expired).unwrap_err(), "expired on 2021");
-    server.begin_anew(&other.issue("c", &["c.example"])).unwrap();
+    assert_contains(server.reinitialize(&expired).unwrap_err(), "expired on 2021");
+    server.reinitialize(&other.issue("c", &["c.example"])).unwrap();
     assert!(connect_to(&server, &other.trusted(), "c.example").user.is_some());
 }
 

@@ -22,7 +22,6 @@ use crate::{Error, Fault, Result};
 const BLOCK_BYTES: usize = 64 << 10;
 
 /// The disk space that all queries share for spilling.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct SpillSpace {
     disk: Arc<dyn Disk>,

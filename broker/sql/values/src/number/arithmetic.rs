@@ -85,7 +85,6 @@ impl Numeric {
     }
 
     /// Adds to a running total. The limits are not checked; see [`Numeric::check_overflow`].
-    #[doc(hidden)]
     #[inline]
     pub fn accumulate(&mut self, other: &Self) {
         if let (Repr::Small(total, scale), Repr::Small(next, next_scale)) = (&mut self.0, &other.0)

@@ -114,7 +114,6 @@ impl Numeric {
     }
 
     /// The arguments of [`Numeric::new`], if it can create this value.
-    #[doc(hidden)]
     #[inline]
     pub fn as_decimal(&self) -> Option<(i128, u32)> {
         match self.0 {
@@ -124,7 +123,6 @@ impl Numeric {
     }
 
     /// Heap memory usage in bytes.
-    #[doc(hidden)]
     #[inline]
     pub fn size(&self) -> usize {
         match &self.0 {
@@ -149,7 +147,6 @@ impl Numeric {
     }
 
     /// Fails if it has too many digits before the decimal point.
-    #[doc(hidden)]
     #[inline]
     pub fn check_overflow(self) -> Result<Self> {
         match &self.0 {

@@ -42,7 +42,7 @@ impl RecoverMetadata {
         let shared = MetadataReplicaResources::default();
         let opening = |stop| shared.open_options(&context, &meta, metadata_partition(), stop);
         let (metadata, _) = opening(stop_kind(&recovered, &boot_id)).run();
-        if let Some(fault) = metadata.trouble() {
+        if let Some(fault) = metadata.fault() {
             return Err(fault.into());
         }
         let progress = metadata.lock_replica().reach().unwrap_or_default();

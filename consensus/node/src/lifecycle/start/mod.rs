@@ -18,10 +18,10 @@ use storage::journal::{Journal, JournalError, RecoveredJournal};
 use storage::log::{LogError, StopKind};
 use weir_settings::{PartitionSettings, TopicSettings};
 
+use crate::base::METADATA_TOPIC;
 use crate::base::clock::Clock;
 use crate::base::clock::cluster::ClusterClock;
 use crate::base::metadata_lease::MetadataLease;
-use crate::base::{METADATA_TOPIC, log};
 use crate::data_dir::{self, DataDirError, ListedRing, Meta};
 use crate::maintenance::{Cleaner, DiskSpaces, IdleCleanup, Retention, Schedule, Scrubber, SegmentChanges};
 use crate::metadata::decide::seeding;
@@ -34,14 +34,12 @@ use crate::reconciler::metadata_cache::Metadata;
 use crate::reconciler::metadata_log::MetadataError;
 use crate::store::context::NodeContext;
 use crate::store::deferred_removal::Removals;
-use crate::store::dirs::{Dirs, FurtherDirs};
+use crate::store::dirs::{Dirs, SecondaryDirs};
 use crate::store::flush::{Flusher, Urgency};
 use crate::store::partition::HostedPartitions;
 use crate::store::ring::leftovers::{self, RingDataLoss};
-use crate::store::tasks::Errands;
+use crate::store::tasks::TaskPool;
 pub use metadata::RecoverMetadata;
-
-const LOG_TARGET: &str = "broker::node::start";
 
 /// The options for starting a node.
 pub struct OpenNode {
@@ -96,7 +94,7 @@ pub enum StartError {
         "{0} belongs to a cluster node and cannot be used standalone: run `weir serve` with --cluster (or \
          controller.quorum.voters) as before. If the other nodes are permanently lost, see docs/operating/cluster-failures.md"
     )]
-    NotAlone(PathBuf),
+    NotStandalone(PathBuf),
     #[error(
         "{0} has partitions but no journal, which is needed to recover them: restore the data directory, including its journal, \
          from a backup, or choose an empty --data-dir"
@@ -143,11 +141,11 @@ const MAX_ELECTION_FLUSH_PASSES: usize = 8;
 impl OpenNode {
     /// Starts the node. On return, every partition that is not quarantined is writable.
     pub fn run(self) -> Result<Arc<Node>, StartError> {
-        self.run_with(FurtherDirs::default())
+        self.run_with(SecondaryDirs::default())
     }
 
     /// Like [`Self::run`], with secondary log directories. Call [`check_first`](crate::check_first) before any write.
-    pub fn run_with(self, further: FurtherDirs) -> Result<Arc<Node>, StartError> {
+    pub fn run_with(self, further: SecondaryDirs) -> Result<Arc<Node>, StartError> {
         let (meta, rings) = data_dir::open(&*self.disk, &self.data_dir, self.node_id, &self.new_cluster_id)?;
         let (node_id, is_in_cluster) = (meta.node_id, meta.place.is_some());
         self.start(meta, rings, further)
@@ -157,7 +155,7 @@ impl OpenNode {
             })
     }
 
-    fn start(self, meta: Meta, rings: Vec<ListedRing>, further: FurtherDirs) -> Result<Arc<Node>, StartError> {
+    fn start(self, meta: Meta, rings: Vec<ListedRing>, further: SecondaryDirs) -> Result<Arc<Node>, StartError> {
         let (journal, recovered) = Journal::open(self.disk.clone(), &self.data_dir)?;
         let boot_id = read_boot_id(&*self.disk, &self.data_dir)?;
         if recovered.is_new {
@@ -208,8 +206,8 @@ impl OpenNode {
         let MetadataReplicaResources {
             queue, counters, peers, ..
         } = shared;
-        let tasks = Arc::<Errands>::default();
-        if let Some(fault) = metadata.trouble() {
+        let tasks = Arc::<TaskPool>::default();
+        if let Some(fault) = metadata.fault() {
             return Err(fault.into());
         }
         let hosted = Arc::new(HostedPartitions::new(metadata));
@@ -298,11 +296,11 @@ impl OpenNode {
 
 impl Node {
     /// For standalone use: fails if the node knows of other nodes. It would either lead nothing or diverge from them.
-    pub fn check_alone(&self) -> Result<(), StartError> {
+    pub fn check_standalone(&self) -> Result<(), StartError> {
         let knows_others = self.image().brokers().any(|broker| broker.id != self.meta.node_id);
         let awaits_others = !seeding::awaited_brokers(&self.image()).is_empty();
         match awaits_others || self.meta.place.is_some() && (knows_others || !self.hosted.metadata().is_sole_member()) {
-            true => Err(StartError::NotAlone(self.context.data_dir.clone())),
+            true => Err(StartError::NotStandalone(self.context.data_dir.clone())),
             false => Ok(()),
         }
     }
@@ -317,7 +315,7 @@ impl Node {
             }
         }
         let leaderless = || StartError::Unavailable("the metadata quorum has no leader".to_string());
-        Err(metadata.trouble().map_or_else(leaderless, StartError::from))
+        Err(metadata.fault().map_or_else(leaderless, StartError::from))
     }
 
     fn load_topics(&self, recovered: &RecoveredJournal, boot_id: &str) -> Result<(), StartError> {
@@ -343,7 +341,7 @@ impl Node {
         for dir in self.context.dirs.online() {
             dir.remove_leftover_rings(&self.context);
         }
-        log::info!(
+        tracing::info!(
             partitions = self.hosted.topics.load().partitions().count(),
             out_of_service = self.out_of_service().len(),
             last_stop = describe_last_shutdown(topics.stop, recovered),

@@ -204,7 +204,7 @@ impl Seed {
         }
         self.commit(batch)?;
         self.node.stop();
-        if let Some((partition, reason)) = self.node.troubled().into_iter().next() {
+        if let Some((partition, reason)) = self.node.faults().into_iter().next() {
             return Err(SeedError::Unopened(partition, reason));
         }
         self.node.journal().sync()?;
@@ -234,7 +234,7 @@ impl Seed {
             records.retain(|record| *record != finalize());
         }
         let proposal = self.node.propose(|_| Decision { records, response: () })?;
-        while self.node.go_on() {}
+        while self.node.run_once() {}
         match proposal
             .end
             .is_none_or(|end| *self.node.applied().borrow() >= end.offset)
@@ -272,7 +272,7 @@ impl SeedLog {
             return self.begin_segment(base);
         }
         (self.segment, self.is_supplied) = (Some((base, 0)), true);
-        Ok(self.incoming()?.begin_given(base)?)
+        Ok(self.incoming()?.begin_existing(base)?)
     }
 
     /// Adds a segment without reading it: see [`IncomingLog::add_unread`]. `supply` creates the file at the given path.

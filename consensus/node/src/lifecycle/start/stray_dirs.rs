@@ -10,7 +10,7 @@ use storage::log::{INSTALL, StopKind, install_dir};
 use uuid::Uuid;
 
 use super::StartError;
-use crate::base::{METADATA_TOPIC, METADATA_TOPIC_ID, log};
+use crate::base::{METADATA_TOPIC, METADATA_TOPIC_ID};
 use crate::data_dir::partition_dir::{
     has_no_records, is_deleted_name, is_partition_name, remove_or_mark_stray, topic_id_of,
 };
@@ -18,8 +18,6 @@ use crate::metadata::image::Image;
 use crate::store::context::NodeContext;
 use crate::store::dirs::LogDir;
 use crate::store::partition::finish_move::parse_future_name;
-
-const LOG_TARGET: &str = "broker::node::start::strays";
 
 /// Removes the directories and journal state of deleted topics, and renames directories that belong to no known topic.
 pub(super) fn clean_up_unhosted_dirs(
@@ -74,7 +72,7 @@ pub(super) fn clean_up_unhosted_dirs(
             let home = context.journal.home(group);
             let is_active_log = home.moving == Moving::Arriving && home.dir == log_dir.id;
             if !is_active_log && let Err(error) = log_dir.disk.remove_dir_all(&log_dir.path.join(&entry.name)) {
-                log::warn!(dir = entry.name, %error, "cannot remove the partition copy left by an unfinished move");
+                tracing::warn!(dir = entry.name, %error, "cannot remove the partition copy left by an unfinished move");
             }
             continue;
         }
@@ -86,7 +84,7 @@ pub(super) fn clean_up_unhosted_dirs(
                 state.is_installing && dir.is_some_and(|dir| install_dir(Path::new(&dir)) == Path::new(&entry.name))
             });
             if !is_wanted && let Err(error) = log_dir.disk.remove_dir_all(&log_dir.path.join(&entry.name)) {
-                log::warn!(dir = entry.name, %error, "cannot remove the files received for a replica");
+                tracing::warn!(dir = entry.name, %error, "cannot remove the files received for a replica");
             }
             continue;
         }
@@ -133,7 +131,7 @@ fn replay_into_strays(
                 let Err(error) = dir.replay_into_stray(&context.journal, (group, &path), stop, context.clock.wall_ms()) else {
                     return true;
                 };
-                log::warn!(dir = %path.display(), %error, "cannot replay the write-ahead ring into this log; the next start will move the log aside");
+                tracing::warn!(dir = %path.display(), %error, "cannot replay the write-ahead ring into this log; the next start will move the log aside");
                 incomplete.insert(group);
                 false
             });
@@ -165,7 +163,7 @@ fn clean_up_misplaced_dir(
     } else if is_missing_from(expected, name)
         && topic_id_of(&*log_dir.disk, &dir).is_ok_and(|id| id == Some(group.topic_id))
     {
-        log::warn!(
+        tracing::warn!(
             dir = %dir.display(), expected_in = %expected.path.display(),
             "ignoring a partition directory that is not in the log directory recorded in the journal; if it was moved manually, \
              move it back"
@@ -189,7 +187,7 @@ fn clean_up_unhosted_dir(log_dir: &LogDir, name: &str, is_gone: &dyn Fn(Uuid) ->
     } else {
         match topic_id_of(&*log_dir.disk, &dir) {
             Ok(Some(id)) if is_gone(id) => {
-                log::info!(dir = %dir.display(), "removing the directory of a deleted topic or reassigned replica");
+                tracing::info!(dir = %dir.display(), "removing the directory of a deleted topic or reassigned replica");
                 remove_or_mark_stray(&*log_dir.disk, &dir, Some(id), true)
             }
             Ok(Some(id)) => remove_or_mark_stray(&*log_dir.disk, &dir, Some(id), false),
@@ -200,13 +198,13 @@ fn clean_up_unhosted_dir(log_dir: &LogDir, name: &str, is_gone: &dyn Fn(Uuid) ->
                 log_dir.disk.remove_dir_all(&dir)
             }
             Ok(None) => {
-                log::warn!(dir = %dir.display(), "ignoring a directory that belongs to no topic");
+                tracing::warn!(dir = %dir.display(), "ignoring a directory that belongs to no topic");
                 Ok(())
             }
             Err(error) => Err(error),
         }
     };
     if let Err(error) = done {
-        log::warn!(dir = %dir.display(), %error, "cannot clean up a directory that belongs to no topic");
+        tracing::warn!(dir = %dir.display(), %error, "cannot clean up a directory that belongs to no topic");
     }
 }

@@ -66,7 +66,7 @@ fn begin(broker: &Node) -> Option<CleanRound> {
 }
 
 fn cleaned_files(disk: &SimulatedDisk) -> Vec<String> {
-    let mut names = disk.look_at_names(Path::new(DIR)).expect("it is there");
+    let mut names = disk.peek_names(Path::new(DIR)).expect("it is there");
     names.retain(|name| name.ends_with(CLEANED));
     names
 }

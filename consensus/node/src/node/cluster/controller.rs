@@ -6,14 +6,12 @@ use std::sync::atomic::Ordering;
 use consensus::{MembershipChange, member_of};
 
 use super::voters::has_all_voters;
-use crate::base::log;
 use crate::metadata::decide::{grow_internal_topics, note_founder, seeding, set_fenced};
 use crate::metadata::image::Image;
 use crate::metadata::quorum::Quorum;
 use crate::node::Node;
 use crate::store::flush::Urgency;
 
-const LOG_TARGET: &str = "broker::node::peers::control";
 /// A node counts as alive for this long after its last heartbeat.
 const LIVENESS_TIMEOUT_MS: u64 = 2_500;
 /// The number of metadata voters, if there are that many nodes; otherwise there is one. Two voters would tolerate no
@@ -85,7 +83,7 @@ impl Node {
         for broker in image.brokers().filter(|broker| broker.id != own_id) {
             let is_registered = !broker.endpoints.is_empty();
             if !broker.fenced && self.sessions.is_expired(broker.id, session_ms, now_ms) {
-                log::warn!(
+                tracing::warn!(
                     node = broker.id,
                     "fencing a broker after {session_ms} ms without a heartbeat"
                 );
@@ -94,7 +92,7 @@ impl Node {
                 && is_registered
                 && self.sessions.seen_within(broker.id, LIVENESS_TIMEOUT_MS, now_ms)
             {
-                log::info!(node = broker.id, "unfencing a broker: its heartbeats have resumed");
+                tracing::info!(node = broker.id, "unfencing a broker: its heartbeats have resumed");
                 self.propose_or_warn("unfencing a broker", |image| set_fenced(image, broker.id, false));
             }
         }
@@ -137,9 +135,9 @@ impl Node {
 
     pub(super) fn propose_or_warn(&self, action: &str, decide: impl FnOnce(&Image) -> crate::metadata::Decision<()>) {
         if let Err(error) = self.propose(decide)
-            && let Some(repeated) = self.may_say(action, &error)
+            && let Some(repeated) = self.allow_log(action, &error)
         {
-            log::warn!(%error, repeated, "{action} failed; will retry");
+            tracing::warn!(%error, repeated, "{action} failed; will retry");
         }
     }
 
@@ -182,7 +180,7 @@ impl Node {
             let next: Option<MembershipChange> = replica.membership().next_change(&voters, &learners, has_caught_up);
             if let Some(change) = next {
                 if let Err(error) = replica.propose_membership(&change) {
-                    log::debug!(%change, %error, "metadata quorum membership change postponed");
+                    tracing::debug!(%change, %error, "metadata quorum membership change postponed");
                 }
                 self.flusher.push(&metadata, Urgency::Now);
             }

@@ -37,7 +37,7 @@ impl Node {
         let mut any_unwritable = false;
         self.hosted.for_each(|partition| {
             let is_unwritable = || self.space.of_partition(partition).is_full() || partition.reader().refuses_writes();
-            if partition.has_company() && !partition.dir().is_offline() && is_unwritable() {
+            if partition.may_be_replicated() && !partition.dir().is_offline() && is_unwritable() {
                 any_unwritable = true;
                 // Keep the leadership if full disks leave no majority: a new leader with free space would append
                 // tombstones that cannot commit.

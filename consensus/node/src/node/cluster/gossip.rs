@@ -6,7 +6,7 @@ use crate::transport::LeaderReport;
 
 impl Node {
     /// Splits the other brokers into those with and without a recent heartbeat.
-    pub fn heard_and_unheard(&self) -> (Vec<i32>, Vec<i32>) {
+    pub fn split_by_liveness(&self) -> (Vec<i32>, Vec<i32>) {
         let image = self.image();
         let others = image
             .brokers()
@@ -20,7 +20,7 @@ impl Node {
     }
 
     /// Records a third node's report that `node_id` is alive and leads these partitions.
-    pub fn hear_of(&self, node_id: i32, mut reports: Vec<LeaderReport>) {
+    pub fn record_gossip(&self, node_id: i32, mut reports: Vec<LeaderReport>) {
         // Direct reports are newer than gossip.
         if self.is_reachable(node_id) {
             return;
@@ -32,7 +32,7 @@ impl Node {
     }
 
     /// Whether a node is alive according to heartbeats or gossip. If so, clients may need it even if it is fenced.
-    pub fn is_known_to_run(&self, node_id: i32) -> bool {
+    pub fn is_known_alive(&self, node_id: i32) -> bool {
         self.is_reachable(node_id) || self.is_alive_by_gossip(node_id)
     }
 

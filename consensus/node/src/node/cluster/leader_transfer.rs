@@ -19,7 +19,7 @@ pub struct LeaderTransfer(Vec<Arc<Partition>>);
 
 impl Node {
     /// Lists the leaderships to transfer before this node stops.
-    pub fn begin_hand_over(&self) -> LeaderTransfer {
+    pub fn begin_leader_transfers(&self) -> LeaderTransfer {
         // The metadata goes last, because it is used to announce the other leaders.
         let all = self.hosted.all().into_iter();
         LeaderTransfer(all.filter(|it| is_replicated_leader(it)).collect())
@@ -38,7 +38,7 @@ impl Node {
     }
 
     /// Asks a partition's leader to transfer leadership to node `to`, if that node has caught up.
-    pub fn ask_hand_over(&self, group: GroupId, to: i32) {
+    pub fn request_leader_transfer(&self, group: GroupId, to: i32) {
         match self.peers.leaders().of(group) {
             Some(leader) if leader.node_id == self.meta.node_id => self.on_transfer_request(group, to),
             Some(leader) => self
@@ -87,5 +87,5 @@ impl Node {
 }
 
 fn is_replicated_leader(partition: &Partition) -> bool {
-    partition.has_company() && partition.leader_epoch().is_some()
+    partition.may_be_replicated() && partition.leader_epoch().is_some()
 }

@@ -82,7 +82,7 @@ impl Node {
             .topics
             .load_full()
             .partitions()
-            .filter(|it| it.has_company())
+            .filter(|it| it.may_be_replicated())
         {
             let group = partition.id;
             let has_leader = self.live_leader(group).is_some();
@@ -98,7 +98,7 @@ impl Node {
                 continue;
             };
             // A replica with suspected corruption stays in service until that is verified.
-            let is_damaged = progress.is_none() && partition.trouble().is_some_and(|it| it.kind == FaultKind::Damaged);
+            let is_damaged = progress.is_none() && partition.fault().is_some_and(|it| it.kind == FaultKind::Damaged);
             if is_damaged || (progress.is_some() && now_ms >= since_ms + LEADERLESS_TIMEOUT_MS) {
                 let by_journal = || LogProgress {
                     term: self.context.journal.group(group).map_or(0, |it| it.hard_state.term),

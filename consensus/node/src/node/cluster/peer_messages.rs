@@ -41,7 +41,7 @@ impl Node {
     }
 
     /// Call when a peer's inbound connection closes. Forces a reconnect, which reveals whether the peer is down.
-    pub fn doubt_peer(&self, node_id: i32) {
+    pub fn suspect_peer(&self, node_id: i32) {
         self.peers.with_outbox(node_id, Outbox::close);
     }
 
@@ -145,7 +145,7 @@ impl Node {
         let mut tick = |partition: &Arc<Partition>, heartbeats: &mut Heartbeats| {
             // A leader on a stalled disk rejects all requests and cannot transfer leadership. Stop its heartbeats, so
             // that the others hold an election.
-            if partition.dir().is_blocked() && partition.has_company() && partition.leader_epoch().is_some() {
+            if partition.dir().is_blocked() && partition.may_be_replicated() && partition.leader_epoch().is_some() {
                 return;
             }
             let mut has_sent = false;
@@ -153,7 +153,7 @@ impl Node {
                 has_sent = true;
                 heartbeats.push(partition.id, heartbeat);
             });
-            if !is_idle && partition.has_company() && !self.is_suspended(partition) {
+            if !is_idle && partition.may_be_replicated() && !self.is_suspended(partition) {
                 partition.tick(now_ms);
             }
             // Report unreplicated partitions too, because clients can ask any node for their leader.
@@ -188,7 +188,6 @@ impl Node {
     }
 
     /// Queues a frame that shows that a connection works. Unlike a heartbeat, it does not keep this node from being fenced.
-    #[doc(hidden)]
     pub fn push_keepalive(&self, outbox: &Outbox) {
         outbox.push(clock_report::encode(self.cluster_clock.report()));
     }

@@ -96,7 +96,7 @@ impl Node {
         // A new leader may need lagging members to install a snapshot before it can commit its first entry.
         for partition in topics
             .partitions()
-            .filter(|it| it.has_company() && it.leader_epoch().is_some())
+            .filter(|it| it.may_be_replicated() && it.leader_epoch().is_some())
         {
             if !partition.is_idle() {
                 if partition.lock_replica_unless_stuck().is_none() {

@@ -8,14 +8,12 @@ use parking_lot::Mutex;
 use storage::journal::GroupId;
 use storage::leader_epochs::recovery_epoch;
 
-use crate::base::log;
 use crate::metadata::decide::{Refusal, RefusalKind, renew};
 use crate::metadata::image::{Image, Partition};
 use crate::metadata::record::{Record, Renewal};
 use crate::node::Node;
 use crate::transport::OfflineReplica;
 
-const LOG_TARGET: &str = "broker::node::peers::rescue";
 /// The initial delay between rebuilds of a replica. It doubles each time, so that a failing disk is not refilled
 /// continuously.
 const INITIAL_BACKOFF_MS: u64 = 2_000;
@@ -67,7 +65,7 @@ impl Node {
                 let record = renew(image, group, member, Renewal::Replica { node });
                 let record = record.filter(|_| self.rebuilds.try_acquire((group, node), now_ms));
                 if let Some(topic) = image.topic_by_id(group.topic_id).filter(|_| record.is_some()) {
-                    log::warn!(topic = %topic.name, partition = group.partition, node, "rebuilding a corrupt replica");
+                    tracing::warn!(topic = %topic.name, partition = group.partition, node, "rebuilding a corrupt replica");
                 }
                 record.into_iter().collect()
             });

@@ -16,12 +16,10 @@ use storage::log::{Beginning, IncomingError, IncomingLog, LogError, Outline, ins
 use storage::planted::Bug;
 use tiered_storage::Pointer;
 
-use crate::base::log;
 use crate::node::Node;
 use crate::store::partition::Partition;
 use crate::transport::{Manifest, OutboundFrame};
 
-const LOG_TARGET: &str = "broker::node::peers::install";
 /// Requests beyond this limit are dropped; their leaders repeat them.
 const MAX_QUEUED_INSTALLS: usize = 1_000;
 const CHUNK_BYTES: u64 = 128 << 10;
@@ -35,7 +33,7 @@ pub trait Source {
     /// Reads at least one byte of a segment at `position`, and returns the number of bytes read.
     fn read(&mut self, segment: usize, position: u64, chunk: &mut [u8]) -> io::Result<usize>;
     /// Reports that a segment's data was invalid, so that the source verifies it.
-    fn doubt(&mut self, segment: usize);
+    fn report_suspect(&mut self, segment: usize);
 }
 
 impl Source for Offer {
@@ -49,10 +47,10 @@ impl Source for Offer {
         read_exact_at(&**file, chunk, position).map(|()| chunk.len())
     }
 
-    fn doubt(&mut self, segment: usize) {
+    fn report_suspect(&mut self, segment: usize) {
         if let Some((outline, _)) = self.segments.get(segment) {
             self.reader
-                .doubt(outline.base_offset, "another replica rejected its batches");
+                .report_suspect(outline.base_offset, "another replica rejected its batches");
         }
     }
 }
@@ -62,7 +60,7 @@ impl Source for Offer {
 pub enum InstallError {
     /// The received data is kept, and the next attempt resumes from it.
     #[error("the transfer was interrupted: {0}")]
-    BrokeOff(#[from] io::Error),
+    Interrupted(#[from] io::Error),
     /// The received data is invalid, or cannot be written.
     #[error(transparent)]
     Refused(#[from] IncomingError),
@@ -126,7 +124,6 @@ impl Node {
     }
 
     /// Tells the watchdog that a file transfer has advanced, or is queued at the leader.
-    #[doc(hidden)]
     pub fn note_transfer_activity(&self) {
         self.installs.activity.fetch_add(1, Relaxed);
     }
@@ -203,7 +200,7 @@ impl Node {
             Err(error) => Err(error),
         };
         if matches!(outcome, Ok(true)) {
-            log::info!(%partition, end = manifest.end, "installed the replica's log from the leader");
+            tracing::info!(%partition, end = manifest.end, "installed the replica's log from the leader");
             return outcome;
         }
         if was_frozen {
@@ -250,11 +247,13 @@ impl Node {
         for segment in manifest.segments.iter().copied().enumerate() {
             match self.transfer_segment(partition, &mut incoming, segment, source, bytes) {
                 Ok(()) => {}
-                Err(InstallError::BrokeOff(_)) if Bug::PartialInstall.is_planted() => break,
-                Err(error @ InstallError::BrokeOff(_)) => return incoming.pause().map_err(Into::into).and(Err(error)),
+                Err(InstallError::Interrupted(_)) if Bug::PartialInstall.is_planted() => break,
+                Err(error @ InstallError::Interrupted(_)) => {
+                    return incoming.pause().map_err(Into::into).and(Err(error));
+                }
                 Err(error) => {
                     if matches!(error, InstallError::Refused(IncomingError::Wrong(_))) {
-                        source.doubt(segment.0);
+                        source.report_suspect(segment.0);
                     }
                     return Err(error);
                 }
@@ -323,7 +322,7 @@ impl Node {
 
     fn remove_incoming_dir(&self, dir: &Path) {
         if let Some(Err(error)) = self.context.dirs.containing(dir).map(|it| it.disk.remove_dir_all(dir)) {
-            log::debug!(dir = %dir.display(), %error, "cannot remove the files received for a replica; they stay until the next start");
+            tracing::debug!(dir = %dir.display(), %error, "cannot remove the files received for a replica; they stay until the next start");
         }
     }
 

@@ -8,13 +8,10 @@ use std::sync::atomic::Ordering;
 
 use tokio::sync::oneshot;
 
-use crate::base::log;
 use crate::base::metadata_lease::MetadataSource;
 use crate::metadata::topic_name::is_internal_topic;
 use crate::node::Node;
 use crate::store::partition::Partition;
-
-const LOG_TARGET: &str = "broker::node::peers::stale_metadata";
 
 impl Node {
     /// Whether this node had every acknowledged metadata change within the last [`METADATA_LEASE_MS`](crate::METADATA_LEASE_MS).
@@ -38,9 +35,9 @@ impl Node {
         let is_stale = !self.is_metadata_confirmed() && !self.nodes_ahead().is_empty();
         match (self.is_stale.swap(is_stale, Ordering::Relaxed), is_stale) {
             (false, true) => {
-                log::info!("this node's metadata is stale; transferring its leaderships until it has caught up")
+                tracing::info!("this node's metadata is stale; transferring its leaderships until it has caught up")
             }
-            (true, false) => log::info!("this node's metadata is no longer stale"),
+            (true, false) => tracing::info!("this node's metadata is no longer stale"),
             _ => {}
         }
     }

@@ -207,7 +207,7 @@ impl Node {
     }
 
     /// Whether this node has seen a leader for every partition that has a majority of unfenced replicas.
-    pub fn has_heard_all_leaders(&self) -> bool {
+    pub fn has_seen_all_leaders(&self) -> bool {
         let (image, hosted) = (self.image(), self.topics().load_full());
         let is_unfenced = |id: &&i32| image.broker(**id).is_none_or(|broker| !broker.fenced);
         image.topics().all(|topic| {
@@ -250,7 +250,7 @@ impl Node {
 
     /// Returns the reason if a node's data directory cannot be declared lost now: see
     /// [`give_up`](crate::metadata::decide::give_up).
-    pub fn refuses_to_give_up(&self, node_id: i32) -> Option<Refusal> {
+    pub fn decommission_error(&self, node_id: i32) -> Option<Refusal> {
         let status = self.standing();
         let node = status.nodes.iter().find(|node| node.id == node_id);
         node.and_then(replacement_error)

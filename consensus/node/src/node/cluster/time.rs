@@ -3,22 +3,17 @@
 use std::collections::BTreeSet;
 
 use crate::base::clock::agreement::Members;
-use crate::base::log;
 use crate::node::Node;
-
-const LOG_TARGET: &str = "broker::node::peers::time";
 
 const SKEW_REPORT_THRESHOLD_S: u64 = 3;
 
 impl Node {
     /// How far this node's system clock is ahead of the cluster time. 0 on a single broker, and while no time is agreed.
-    #[doc(hidden)]
     pub fn clock_skew_ms(&self) -> i64 {
         self.cluster_clock.skew_ms()
     }
 
     /// A warning for the operator if the clock is skewed or no cluster time is agreed.
-    #[doc(hidden)]
     pub fn clock_problem(&self) -> Option<String> {
         if self.clock().agreed_wall_ms().is_none() {
             let problem = "no majority of the nodes agrees on the time, so expiry and compaction are paused; check NTP, and that \
@@ -56,9 +51,9 @@ impl Node {
         // Without a controller, other messages name the cause.
         if self.is_metadata_confirmed()
             && let Some(problem) = self.clock_problem()
-            && self.may_say("checking the clock", &"").is_some()
+            && self.allow_log("checking the clock", &"").is_some()
         {
-            log::warn!("{problem}");
+            tracing::warn!("{problem}");
         }
     }
 }

@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
-use storage::disk::{DiskFile, read_exact_at, remove_if_there, write_all_at};
+use storage::disk::{DiskFile, read_exact_at, remove_if_exists, write_all_at};
 use storage::log::{CLEANED, DELETED, ENTRIES, INDEX, KEYS, LOG, LogFiles, LogReader, Segment, TIME_INDEX, parse_name};
 use storage::planted::Bug;
 
@@ -161,7 +161,7 @@ impl LogCopy {
                 .chain([&LOG])
                 .map(|suffix| file_name(base, suffix))
             {
-                remove_if_there(&*self.to.disk, &self.dir.join(&name))?;
+                remove_if_exists(&*self.to.disk, &self.dir.join(&name))?;
                 self.precopied.remove(&name);
             }
         }
@@ -190,7 +190,7 @@ impl LogCopy {
     fn copy_range(&self, name: &str, source: &dyn DiskFile, bytes: Range<u64>) -> io::Result<Arc<dyn DiskFile>> {
         let path = self.dir.join(name);
         let file = match bytes.start {
-            0 => remove_if_there(&*self.to.disk, &path).and_then(|()| self.to.disk.create(&path))?,
+            0 => remove_if_exists(&*self.to.disk, &path).and_then(|()| self.to.disk.create(&path))?,
             _ => self.to.disk.open(&path)?,
         };
         let mut chunk = vec![0; CHUNK_BYTES.min(bytes.end - bytes.start) as usize];

@@ -28,14 +28,13 @@ impl Node {
     }
 
     /// Lets small flushes use a write-ahead ring in each directory. Call it once, before [`NodeThreads::start`](crate::NodeThreads::start);
-    /// without threads, call [`Flusher::tend_rings`](crate::Flusher::tend_rings) now and then.
+    /// without threads, call [`Flusher::maintain_rings`](crate::Flusher::maintain_rings) now and then.
     pub fn use_rings(&self, settings: RingSettings) {
         self.context.dirs.enable_rings(settings);
     }
 
     /// Lets the write-ahead rings grow after large bursts, up to a combined `total_bytes`.
-    #[doc(hidden)]
-    pub fn let_rings_grow(&self, total_bytes: u64) {
+    pub fn set_ring_growth_limit(&self, total_bytes: u64) {
         self.context.dirs.set_max_ring_bytes(total_bytes);
     }
 }

@@ -16,7 +16,6 @@ use parking_lot::Mutex;
 use storage::journal::{GroupId, Home, Moving, Record, RecoveredJournal};
 
 use super::copy::LogCopy;
-use crate::base::log;
 use crate::data_dir::partition_dir::{dir_exists, remove_or_mark_stray, topic_id_of};
 use crate::metadata::image::Image;
 use crate::node::Node;
@@ -24,7 +23,6 @@ use crate::store::dirs::{Dirs, LogDir};
 use crate::store::partition::Partition;
 use crate::store::partition::finish_move::future_of;
 
-const LOG_TARGET: &str = "broker::node::dirs::moves";
 /// Limits the combined bytes per second of all moves on a node.
 const RATE_PROPERTY: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 /// The maximum bytes copied and synced per step. Also about the most that is copied while the partition is closed.
@@ -153,7 +151,7 @@ impl Node {
         recorded.map_err(|_| MoveError::Storage)?;
         self.moves.add(group, to);
         if !is_moving {
-            log::info!(%partition, to = %to.path.display(), "moving the partition to another log directory");
+            tracing::info!(%partition, to = %to.path.display(), "moving the partition to another log directory");
         }
         Ok(())
     }
@@ -206,7 +204,7 @@ impl Node {
         if home.moving != Moving::To(to.id) || (partition.is_closed() && !partition.is_moving()) {
             return true;
         }
-        log::error!(%partition, to = %to.path.display(), %error, "cannot move the partition; it stays in its current log directory");
+        tracing::error!(%partition, to = %to.path.display(), %error, "cannot move the partition; it stays in its current log directory");
         self.moves.pending.lock().remove(&partition.id);
         self.cancel_move(partition.id, home).is_ok()
     }
@@ -296,7 +294,7 @@ impl Node {
         }
         let deadline = Instant::now() + DRAIN_TIMEOUT;
         let is_transferring = partition.leader_epoch().is_some()
-            && partition.has_company()
+            && partition.may_be_replicated()
             && partition.transfer_leader(None, self.context.clock.monotonic_ms());
         partition.sync_soon();
         self.flush_until(partition, || {
@@ -330,7 +328,7 @@ impl Node {
         self.reconciler.reopen_moved_partition(partition);
         if committed.is_ok() {
             self.moves.pending.lock().remove(&group);
-            log::info!(%partition, to = %to.path.display(), "moved the partition to another log directory");
+            tracing::info!(%partition, to = %to.path.display(), "moved the partition to another log directory");
         }
         committed
     }
@@ -370,6 +368,6 @@ impl Node {
 
 fn discard_copy(to: &LogDir, copy: &LogCopy) {
     if let Err(error) = to.disk.remove_dir_all(&copy.dir) {
-        log::warn!(dir = %copy.dir.display(), %error, "cannot remove an unused partition copy; it stays until the next start");
+        tracing::warn!(dir = %copy.dir.display(), %error, "cannot remove an unused partition copy; it stays until the next start");
     }
 }

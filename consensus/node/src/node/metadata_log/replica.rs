@@ -11,7 +11,7 @@ use storage::log::{LogError, LogFiles, StopKind};
 use uuid::Uuid;
 use weir_settings::PartitionSettings;
 
-use crate::base::{METADATA_TOPIC, METADATA_TOPIC_ID, log};
+use crate::base::{METADATA_TOPIC, METADATA_TOPIC_ID};
 use crate::data_dir::{FORMAT_WITH_LEVEL_2, Meta};
 use crate::node::Node;
 use crate::reconciler::ApplyMetadata;
@@ -20,8 +20,6 @@ use crate::store::flush::{FlushCounters, FlushQueue, Urgency};
 use crate::store::partition::open::OpenPartition;
 use crate::store::partition::{Partition, finish_install};
 use crate::transport::{Manifest, Peers};
-
-const LOG_TARGET: &str = "broker::node::start::metadata";
 
 /// The resources for opening the metadata replica, which the other partitions then share.
 #[derive(Default)]
@@ -132,8 +130,8 @@ impl Node {
         self.hosted.set_metadata(metadata.clone());
         self.flusher.handle_syncfs_failures(failures);
         if let Some(reason) = metadata.out_of_service() {
-            if let Some(repeated) = self.may_say("opening the metadata", &reason) {
-                log::error!(reason, repeated, "the metadata log is out of service");
+            if let Some(repeated) = self.allow_log("opening the metadata", &reason) {
+                tracing::error!(reason, repeated, "the metadata log is out of service");
             }
             return;
         }

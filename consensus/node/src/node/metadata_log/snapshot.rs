@@ -8,7 +8,6 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use weir_settings::SnapshotSettings;
 
-use crate::base::log;
 use crate::metadata::features::has_level_2;
 use crate::metadata::record::SnapshotPart;
 use crate::metadata::snapshot;
@@ -16,7 +15,6 @@ use crate::node::Node;
 use crate::reconciler::metadata_log::{MetadataError, ReplayedState};
 use crate::store::flush::Urgency;
 
-const LOG_TARGET: &str = "broker::node::metadata::snapshot";
 /// Batches of a snapshot that may be uncommitted at once. A change that follows them waits for their commit.
 const MAX_UNCOMMITTED_PARTS: usize = 4;
 /// How long to wait after an image could not be encoded.
@@ -50,9 +48,9 @@ impl Node {
             return;
         };
         if let Err(error) = self.advance_snapshot(writer, epoch, now_ms)
-            && let Some(repeated) = self.may_say("writing a metadata snapshot", &error)
+            && let Some(repeated) = self.allow_log("writing a metadata snapshot", &error)
         {
-            log::info!(reason = %error, repeated, "the metadata snapshot is postponed");
+            tracing::info!(reason = %error, repeated, "the metadata snapshot is postponed");
         }
     }
 
@@ -91,13 +89,13 @@ impl Node {
         debug_assert_eq!(before.end(), offset, "the snapshot's image does not end at its header");
         match snapshot::encode(&before.image, &before.history) {
             Ok(payload) => {
-                log::info!(offset, bytes = payload.len(), "writing a metadata snapshot");
+                tracing::info!(offset, bytes = payload.len(), "writing a metadata snapshot");
                 let remaining = split_into_parts(offset, &payload, batch_bytes);
                 writer.changed_at_ms = None;
                 self.append_parts(writer.writing.insert(PendingSnapshot { epoch, remaining, end }))
             }
             Err(error) => {
-                log::error!(offset, %error, "cannot snapshot the metadata, so its log keeps growing; please report this");
+                tracing::error!(offset, %error, "cannot snapshot the metadata, so its log keeps growing; please report this");
                 writer.not_before_ms = now_ms + RETRY_MS;
                 Ok(())
             }

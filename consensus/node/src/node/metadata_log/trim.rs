@@ -9,10 +9,9 @@
 //! 5. [Retention](crate::maintenance::Retention) removes the segments below the log start offset.
 
 use storage::log::{HeaderWalk, Segment, Step};
-use storage::planted::Defect;
+use storage::planted::Bug;
 use weir_settings::SnapshotSettings;
 
-use crate::base::log;
 use crate::data_dir::FORMAT_WITH_LEVEL_2;
 use crate::metadata::features::{has_level_2, weir_version};
 use crate::metadata::image::Image;
@@ -21,15 +20,13 @@ use crate::reconciler::metadata_batches::{BatchSource, CommittedLog};
 use crate::reconciler::metadata_log::MetadataError;
 use crate::reconciler::metadata_snapshot::read_payload;
 
-const LOG_TARGET: &str = "broker::node::metadata::trim";
-
 impl Node {
     /// Advances the start of the metadata log if it exceeds its retention.
     pub(crate) fn trim_metadata(&self) {
         if let Err(error) = self.advance_metadata_start()
-            && let Some(repeated) = self.may_say("trimming the metadata log", &error)
+            && let Some(repeated) = self.allow_log("trimming the metadata log", &error)
         {
-            log::warn!(%error, repeated, "cannot trim the metadata log; will retry");
+            tracing::warn!(%error, repeated, "cannot trim the metadata log; will retry");
         }
         self.retention.remove_below_start(&self.hosted.metadata());
     }
@@ -38,7 +35,7 @@ impl Node {
         let (committed, metadata) = (self.metadata.published_state(), self.hosted.metadata());
         let (reader, is_level_2) = (metadata.reader(), has_level_2(&committed.image));
         let mut newest = committed.snapshots.newest;
-        if Defect::TrimmedBeforeSnapshotIsSynced.is_planted() {
+        if Bug::TrimmedBeforeSnapshotIsSynced.is_planted() {
             newest = committed.snapshots.last_header.map(|(offset, _)| offset);
         }
         let Some(newest) = newest.filter(|_| is_level_2 || self.meta.place.is_none()) else {
@@ -66,7 +63,7 @@ impl Node {
         let log = CommittedLog::of(reader);
         for base in log.segments().into_iter().filter(|it| (cutoff..=newest).contains(it)) {
             if read_payload(&log, base)?.is_some()
-                || (base == newest && Defect::TrimmedBeforeSnapshotIsSynced.is_planted())
+                || (base == newest && Bug::TrimmedBeforeSnapshotIsSynced.is_planted())
             {
                 assert!(
                     base < committed.end(),

@@ -2,12 +2,11 @@
 //! what lies below, and each replica removes its own segments.
 
 use storage::log::LogError;
-use storage::planted::Defect;
+use storage::planted::Bug;
 use tiered_storage::{Extent, Pointer, Retention};
 
+use super::TaskError;
 use super::leader::Task;
-use super::{LOG_TARGET, TaskError};
-use crate::base::log;
 
 /// Limits the number of steps in which an idle log expires. Each step leaves two entries in the journal until the next
 /// segment is removed.
@@ -51,7 +50,7 @@ impl Task<'_> {
         if self.confirm_settings().await && self.partition.settings().log == config {
             self.commit_start_offset(start).await?;
             self.leader.expired = Some((now_ms, log_end));
-            log::info!(partition = %self.partition, log_start_offset = start, "expired records of a tiered log");
+            tracing::info!(partition = %self.partition, log_start_offset = start, "expired records of a tiered log");
         }
         Ok(())
     }
@@ -68,7 +67,7 @@ impl Task<'_> {
                 .get(index + 1)
                 .map_or(log_end.offset, |next| next.base_offset());
             let bytes = match () {
-                () if start >= from || Defect::RemoteSizeCountedTwice.is_planted() => segment.size(),
+                () if start >= from || Bug::RemoteSizeCountedTwice.is_planted() => segment.size(),
                 () if end <= from => 0,
                 () => {
                     let rest = reader.read_for_replica(from)?;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use consensus::{AppendError, Replica};
 use parking_lot::Mutex;
-use storage::planted::Defect;
+use storage::planted::Bug;
 use tiered_storage::{
     Compaction, CompactionOptions, Garbage, Kind, Manifest, Pointer, Reader, RemoteError, Round, UploadableRange,
     Writer,
@@ -18,8 +18,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use weir_settings::RemoteRules;
 
 use super::status::UploadProgress;
-use super::{LOG_TARGET, POLL_INTERVAL_MS, TaskError, Tiering, leader_epoch_of, owner_of};
-use crate::base::log;
+use super::{POLL_INTERVAL_MS, TaskError, Tiering, leader_epoch_of, owner_of};
 use crate::node::Node;
 use crate::store::flush::Urgency;
 use crate::store::partition::Partition;
@@ -89,7 +88,7 @@ impl Leader {
 
     /// Runs the work that is due. Returns whether to run again immediately.
     pub(super) async fn run(&mut self, node: &Node, tiering: &Tiering) -> Result<bool, TaskError> {
-        if Defect::RemoteUncommittedManifestIgnored.is_planted() {
+        if Bug::RemoteUncommittedManifestIgnored.is_planted() {
             self.is_reconciled = true;
         }
         let partition = self.partition.clone();
@@ -146,7 +145,7 @@ impl<'a> Task<'a> {
             Some(_) if !self.confirm_settings().await => Ok(false),
             Some(RoundKind::Enable) => {
                 self.commit_manifest(reader, empty, Garbage::default()).await?;
-                log::info!(partition = %self.partition, "tiered storage is enabled");
+                tracing::info!(partition = %self.partition, "tiered storage is enabled");
                 Ok(true)
             }
             _ => {
@@ -157,7 +156,7 @@ impl<'a> Task<'a> {
                 };
                 (self.leader.has_orphans, self.leader.compaction) = (true, None);
                 self.commit_manifest(reader, manifest, Garbage::default()).await?;
-                log::info!(partition = %self.partition, "tiered storage is disabled; deleting the remote log");
+                tracing::info!(partition = %self.partition, "tiered storage is disabled; deleting the remote log");
                 Ok(false)
             }
         }
@@ -186,8 +185,8 @@ impl<'a> Task<'a> {
         if nodes.is_empty() {
             return Ok(());
         }
-        if let Some(repeated) = self.node.may_say("disabling tiering", &"replicas lack records") {
-            log::info!(partition = %self.partition, ?nodes, repeated, "keeping the remote log until these nodes confirm that they keep its records on disk");
+        if let Some(repeated) = self.node.allow_log("disabling tiering", &"replicas lack records") {
+            tracing::info!(partition = %self.partition, ?nodes, repeated, "keeping the remote log until these nodes confirm that they keep its records on disk");
         }
         Err(TaskError::Deposed)
     }
@@ -328,12 +327,12 @@ impl<'a> Task<'a> {
         // pointer lets replicas remove their local copies.
         self.checked_store().await?;
         reader.remember(group, Arc::new(manifest));
-        if Defect::RemoteDeleteBeforeCommit.is_planted() {
+        if Bug::RemoteDeleteBeforeCommit.is_planted() {
             garbage.delete(reader.bucket(), group).await?;
         }
         let (epoch, bytes) = (self.leader.epoch, pointer.encode());
         self.propose(|replica| replica.propose_pointer(epoch, &bytes)).await?;
-        if Defect::RemoteRemovalByUncommittedPointer.is_planted()
+        if Bug::RemoteRemovalByUncommittedPointer.is_planted()
             && let Some(mut state) = self.partition.remote_state()
         {
             state.pointer = bytes.into();
@@ -421,7 +420,7 @@ impl<'a> Task<'a> {
         self.check_leading()?;
         let (owner, reader) = (self.node.remote_owner()?, self.node.remote_reader()?);
         self.tiering.check_encryption(&owner)?;
-        if !Defect::RemoteOwnerUnchecked.is_planted() {
+        if !Bug::RemoteOwnerUnchecked.is_planted() {
             owner.check(reader.bucket().get_owner().await?.as_ref())?;
         }
         Ok(reader)
@@ -469,7 +468,7 @@ impl<'a> Task<'a> {
     /// Whether the controller confirms that the topic settings used by this task are current.
     pub(super) async fn confirm_settings(&self) -> bool {
         let log = self.partition.settings().log.clone();
-        if Defect::RemoteDisabledOnUnconfirmedSettings.is_planted() {
+        if Bug::RemoteDisabledOnUnconfirmedSettings.is_planted() {
             return true;
         }
         self.tiering.confirm_metadata(self.node).await
@@ -484,8 +483,8 @@ impl<'a> Task<'a> {
     }
 
     pub(super) fn check_leading(&self) -> Result<(), TaskError> {
-        let is_leading = leader_epoch_of(&self.partition) == Some(self.leader.epoch)
-            || Defect::RemotePointerInLaterEpoch.is_planted();
+        let is_leading =
+            leader_epoch_of(&self.partition) == Some(self.leader.epoch) || Bug::RemotePointerInLaterEpoch.is_planted();
         match is_leading && !self.partition.is_closed() && !self.tiering.is_stopping() {
             true => Ok(()),
             false => Err(TaskError::Deposed),

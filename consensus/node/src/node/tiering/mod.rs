@@ -29,11 +29,10 @@ use std::sync::{Arc, OnceLock, Weak};
 use parking_lot::Mutex;
 use storage::journal::GroupId;
 use storage::log::LogError;
-use storage::planted::Defect;
+use storage::planted::Bug;
 use tiered_storage::{Bucket, Keys, Lane, Owner, Reader, RemoteError, Runtime, Store, UploadSlots};
 use tokio::sync::Semaphore;
 
-use crate::base::log;
 use crate::node::Node;
 use crate::store::partition::Partition;
 use leader::Leader;
@@ -44,7 +43,6 @@ pub use settings::RemoteSettings;
 use status::{ReadFailure, UploadProgress};
 pub use status::{RemoteStatus, StoreStatus};
 
-const LOG_TARGET: &str = "broker::node::tiering";
 /// Partitions are scanned for new leaderships at least this often.
 const LEADERSHIP_SCAN_INTERVAL_MS: u64 = 1_000;
 const FIRST_RETRY_MS: u64 = 500;
@@ -275,9 +273,9 @@ impl Tiering {
         led.failures = if error.is_some() { led.failures + 1 } else { 0 };
         (led.leader, led.due_ms) = (Some(leader), self.runtime.monotonic_ms() + pause_ms);
         if let Some(error) = &error
-            && let Some(repeated) = node.may_say("tiering", &"a partition's task failed")
+            && let Some(repeated) = node.allow_log("tiering", &"a partition's task failed")
         {
-            log::warn!(%partition, error, repeated, "tiered storage failed for a partition; will retry");
+            tracing::warn!(%partition, error, repeated, "tiered storage failed for a partition; will retry");
         }
         progress.lock().error = error;
     }
@@ -316,7 +314,7 @@ impl Tiering {
 
 /// The epoch in which this node may run rounds. Only after its first commit does a leader know the latest pointer.
 fn leader_epoch_of(partition: &Partition) -> Option<i32> {
-    if Defect::RemoteRoundBeforeEstablished.is_planted() {
+    if Bug::RemoteRoundBeforeEstablished.is_planted() {
         return partition.leader_epoch();
     }
     partition.established_epoch()

@@ -8,12 +8,11 @@ use std::sync::Arc;
 use consensus::AppendError;
 use tiered_storage::{Lane, Owner, RemoteError};
 use uuid::Uuid;
-use weir_settings::says_tiered;
+use weir_settings::is_tiered_config;
 
 use super::purge::PurgeSchedule;
-use super::{LOG_TARGET, POLL_INTERVAL_MS, TaskError, Tiering};
+use super::{POLL_INTERVAL_MS, TaskError, Tiering};
 use crate::MetadataError;
-use crate::base::log;
 use crate::metadata::Decision;
 use crate::metadata::image::{Image, ResourceType};
 use crate::metadata::record::Record;
@@ -56,7 +55,7 @@ pub fn owner_records(owner: &Owner, is_claimed: bool) -> Vec<Record> {
 fn has_tiered_topic(image: &Image) -> bool {
     image
         .topics()
-        .any(|topic| says_tiered(image.overrides(ResourceType::Topic, &topic.name)))
+        .any(|topic| is_tiered_config(image.overrides(ResourceType::Topic, &topic.name)))
 }
 
 impl Tiering {
@@ -102,9 +101,9 @@ impl Tiering {
         let error = outcome.err().filter(|error| !matches!(error, TaskError::Deposed));
         controller.error = error.map(|error| error.to_string());
         if let Some(error) = &controller.error
-            && let Some(repeated) = node.may_say("the remote store", error)
+            && let Some(repeated) = node.allow_log("the remote store", error)
         {
-            log::error!(error, repeated, "cannot use the remote store; will retry");
+            tracing::error!(error, repeated, "cannot use the remote store; will retry");
         }
     }
 
@@ -126,7 +125,7 @@ impl Tiering {
         if !is_claimed {
             self.commit_if_owner(node, &Some((owner.clone(), false)), owner_records(&owner, true))
                 .await?;
-            log::info!(store_id = %owner.store_id, is_encrypted = owner.sealed_key.is_some(), "claimed the remote store");
+            tracing::info!(store_id = %owner.store_id, is_encrypted = owner.sealed_key.is_some(), "claimed the remote store");
         }
         self.check_encryption(&owner)?;
         self.refresh_recorded_epoch(node).await

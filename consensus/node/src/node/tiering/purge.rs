@@ -3,12 +3,11 @@
 //! Invariant: only topic ids that the metadata records as deleted are purged. An unknown id is reported: it may be another cluster's,
 //! or the metadata may have been rolled back.
 
-use storage::planted::Defect;
+use storage::planted::Bug;
 use tiered_storage::{deletion_marker, topic_prefix};
 use uuid::Uuid;
 
-use super::{LOG_TARGET, TaskError, Tiering};
-use crate::base::log;
+use super::{TaskError, Tiering};
 use crate::node::Node;
 
 /// After a deletion the store is listed once more after this long, for uploads that were in flight.
@@ -45,7 +44,7 @@ impl Tiering {
                 continue;
             };
             let is_unknown = !node.is_deleted(id) && node.image().topic_by_id(id).is_none();
-            if deleted.contains(&id) || (is_unknown && Defect::RemoteUnknownTopicSwept.is_planted()) {
+            if deleted.contains(&id) || (is_unknown && Bug::RemoteUnknownTopicSwept.is_planted()) {
                 let _only_sweep = self.sweep.acquire().await;
                 // The marker is deleted last, so a restore never mistakes a half-purged topic for a corrupt one.
                 let marker = deletion_marker(id);
@@ -54,7 +53,7 @@ impl Tiering {
                 let names: Vec<_> = listed.filter(|it| *it != marker).collect();
                 self.bucket.delete(&names).await?;
                 self.bucket.delete(&[marker]).await?;
-                log::info!(
+                tracing::info!(
                     topic_id = name,
                     objects = names.len(),
                     "deleted the remote log of a deleted topic"

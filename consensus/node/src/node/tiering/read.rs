@@ -6,7 +6,7 @@
 use std::task::{Poll, Waker};
 
 use storage::log::{Fetched, LogError, LogPosition, TimestampedOffset};
-use storage::planted::Defect;
+use storage::planted::Bug;
 use tiered_storage::{Batches, ReadRequest, RemoteError};
 
 use crate::node::Node;
@@ -73,7 +73,7 @@ impl Node {
                     Ok(Some(batches)) => return Ok(TieredRead::Remote(batches)),
                     // Compaction left no remote records from this offset on.
                     Ok(None) => from = first_local,
-                    Err(_) if Defect::RemoteErrorAsOutOfRange.is_planted() => return Err(out_of_range.into()),
+                    Err(_) if Bug::RemoteErrorAsOutOfRange.is_planted() => return Err(out_of_range.into()),
                     Err(error) => return Err(error.into()),
                 }
             }

@@ -8,9 +8,8 @@ use storage::log::{LogError, LogReader};
 use storage::record_batch::BatchHeader;
 use tiered_storage::{Garbage, Kind, Manifest, ObjectId, Pointer, Reader};
 
+use super::TaskError;
 use super::leader::Task;
-use super::{LOG_TARGET, TaskError};
-use crate::base::log;
 
 impl Task<'_> {
     pub(super) async fn reconcile(&mut self, reader: &Reader) -> Result<(), TaskError> {
@@ -38,7 +37,7 @@ impl Task<'_> {
                 if let Some(reason) = find_log_mismatch(log, log.committed(), &manifest.pointer())? {
                     return self.report_divergence(reason).await;
                 }
-                log::info!(partition = %self.partition, remote_end = manifest.end, "adopting a manifest of an earlier leader");
+                tracing::info!(partition = %self.partition, remote_end = manifest.end, "adopting a manifest of an earlier leader");
                 let id = self.new_round_writer(reader).new_id(Kind::Manifest, 0);
                 self.leader.has_orphans = true;
                 self.commit_manifest(reader, Manifest { id, ..manifest }, Garbage::default())

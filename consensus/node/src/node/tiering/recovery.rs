@@ -10,7 +10,7 @@ use std::sync::Arc;
 use consensus::{RemoteState, TERMS_SKIPPED};
 use storage::journal::{EpochStart, GroupId};
 use storage::log::{IncomingError, IncomingLog, LogError, LogReader, install_dir};
-use storage::planted::Defect;
+use storage::planted::Bug;
 use storage::producer_state::ProducerStates;
 use storage::record_batch::{BatchHeader, Marker, PREFIX_LEN, prefix};
 use tiered_storage::{Bucket, Footer, Kind, Lane, Manifest, ObjectId, Pointer, RemoteError, Round, Segment};
@@ -177,7 +177,7 @@ impl Tiering {
 
 /// The markers that end the transactions which are open at the remote end.
 fn closing_transaction_markers(manifest: Option<&Manifest>) -> Vec<Marker> {
-    if Defect::RemoteRecoveryLeavesTransactions.is_planted() {
+    if Bug::RemoteRecoveryLeavesTransactions.is_planted() {
         return Vec::new();
     }
     let open = manifest.into_iter().flat_map(|it| &it.open_transactions);

@@ -13,11 +13,10 @@ use tiered_storage::{
     UploadableRange, Writer, gaps,
 };
 
+use super::TaskError;
 use super::leader::Task;
 use super::reconcile::find_log_mismatch;
 use super::recovery::first_marker_per_producer;
-use super::{LOG_TARGET, TaskError};
-use crate::base::log;
 use crate::metadata::remote_repair::{Options, Report};
 
 /// The maximum number of objects, and of gaps, listed in a report.
@@ -39,7 +38,7 @@ impl Task<'_> {
         if let Some(options) = self.tiering.start_repair(subject, epoch) {
             let outcome = self.repair(options).await;
             if let Some(report) = outcome.as_ref().ok().filter(|it| it.repaired) {
-                log::warn!(partition = %self.partition, problems = ?report.problems, losses = ?report.losses, "repaired the remote log");
+                tracing::warn!(partition = %self.partition, problems = ?report.problems, losses = ?report.losses, "repaired the remote log");
                 self.leader.progress.lock().error = None;
                 self.leader.progress.lock().comparison = None;
                 self.record_divergence_check(None);

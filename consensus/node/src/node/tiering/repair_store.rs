@@ -8,8 +8,7 @@ use storage::leader_epochs::{FIRST_RECOVERY_EPOCH, RECOVERY_GAP};
 use tiered_storage::RemoteError;
 
 use super::ownership::STATE_SECTION;
-use super::{LOG_TARGET, TaskError, Tiering, owner_of, owner_records};
-use crate::base::log;
+use super::{TaskError, Tiering, owner_of, owner_records};
 use crate::metadata::record::Record;
 use crate::metadata::remote_repair::{Options, Report};
 use crate::node::Node;
@@ -90,7 +89,7 @@ impl Tiering {
         if !records.is_empty() {
             self.commit_if_owner(node, &known, records).await?;
         }
-        log::warn!(problems = ?report.problems, "repaired the remote store");
+        tracing::warn!(problems = ?report.problems, "repaired the remote store");
         self.controller.lock().due_ms = 0;
         report.repaired = true;
         Ok(report)

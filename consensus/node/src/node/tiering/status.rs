@@ -5,8 +5,7 @@ use std::ops::Range;
 use tiered_storage::{Bucket, ObjectId, Pointer, RemoteError};
 use uuid::Uuid;
 
-use super::{LOG_TARGET, Tiering, not_configured};
-use crate::base::log;
+use super::{Tiering, not_configured};
 use crate::node::Node;
 use crate::store::partition::Partition;
 
@@ -170,8 +169,8 @@ impl Node {
         };
         failures.insert(partition.id, failure);
         drop(failures);
-        if let Some(repeated) = self.may_say("a remote read", &"it failed") {
-            log::warn!(%partition, %error, repeated, "cannot read from the remote store");
+        if let Some(repeated) = self.allow_log("a remote read", &"it failed") {
+            tracing::warn!(%partition, %error, repeated, "cannot read from the remote store");
         }
     }
 }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use storage::log::{Segment as LocalSegment, waited_ms};
-use storage::planted::Defect;
+use storage::planted::Bug;
 use tiered_storage::{Manifest, RemoteEndState, Segment, Upload, UploadableRange, Writer};
 
 use super::TaskError;
@@ -23,9 +23,9 @@ impl Task<'_> {
         // Read the watermarks first, so that the segments contain the markers of all stable records.
         let (marks, segments) = (reader.watermarks(), reader.segments());
         let mut stable = marks.stable.offset;
-        if Defect::RemoteUploadAboveWatermark.is_planted() {
+        if Bug::RemoteUploadAboveWatermark.is_planted() {
             stable = reader.end_offset();
-        } else if Defect::RemoteUploadOfOpenTransaction.is_planted() {
+        } else if Bug::RemoteUploadOfOpenTransaction.is_planted() {
             stable = marks.committed.offset;
         }
         let (end, due_end) = match self.rules.is_enabled && !self.rules.is_copy_disabled {
@@ -50,7 +50,7 @@ impl Task<'_> {
         // segments from two replicas could keep a value but lack its tombstone.
         let is_indivisible = self.partition.settings().log.compact
             && pointer.is_some_and(|it| !it.has_uploaded)
-            && !Defect::RemoteFirstUploadPartial.is_planted();
+            && !Bug::RemoteFirstUploadPartial.is_planted();
         Ok((end > from).then(|| UploadableRange {
             end: if is_indivisible { stable } else { end },
             committed: marks.committed.offset,
@@ -131,9 +131,9 @@ impl Task<'_> {
         let mut outcome = self.start_uploads(writer, manifest, due, &mut started).await;
         let mut uploaded = Vec::new();
         for (segment, end, upload) in started {
-            if !Defect::RemoteManifestBeforeSegments.is_planted()
+            if !Bug::RemoteManifestBeforeSegments.is_planted()
                 && let Err(error) = upload.finish().await
-                && !Defect::RemoteFailedPutCounts.is_planted()
+                && !Bug::RemoteFailedPutCounts.is_planted()
             {
                 outcome = Err(error.into());
                 break;
@@ -151,7 +151,7 @@ impl Task<'_> {
 
     async fn await_durable(&self, offset: i64) -> Result<(), TaskError> {
         let durable_end = || self.partition.with_replica(|replica| Ok(replica.durable_end()))?;
-        while durable_end().ok_or(TaskError::Deposed)?.offset < offset && !Defect::RemoteUploadUnsynced.is_planted() {
+        while durable_end().ok_or(TaskError::Deposed)?.offset < offset && !Bug::RemoteUploadUnsynced.is_planted() {
             self.node.flusher.sync_segments(&self.partition);
             self.sleep_and_check_leading().await?;
         }

@@ -11,12 +11,9 @@ use storage::disk::Disk;
 use storage::journal::RecoveredJournal;
 use uuid::Uuid;
 
-use super::{Dirs, FurtherDirs, LogDir};
-use crate::base::log;
+use super::{Dirs, LogDir, SecondaryDirs};
 use crate::data_dir::roster::{DirContent, Listed, ROSTER, Roster, boot_id, property_value, read_text};
 use crate::data_dir::{self, DataDirError, FORMAT_WITH_MULTIPLE_DIRS, META, Meta, raise_format, whole};
-
-const LOG_TARGET: &str = "broker::node::dirs::find";
 
 /// Fails if the first directory is empty but another has data, since starting would create a new node. Read-only.
 pub fn check_first(disk: &dyn Disk, first: &Path, further: &[PathBuf]) -> Result<(), DataDirError> {
@@ -42,7 +39,7 @@ impl Dirs {
     pub(crate) fn open(
         (disk, first): (&Arc<dyn Disk>, &Path),
         meta: &Meta,
-        further: FurtherDirs,
+        further: SecondaryDirs,
         journal: &RecoveredJournal,
     ) -> Result<Self, DataDirError> {
         let mut dirs = Dirs::single(disk.clone(), first.to_owned());
@@ -88,7 +85,7 @@ impl Dirs {
         homes: &BTreeSet<Uuid>,
     ) -> Result<(), DataDirError> {
         let (first, mut before) = (self.first().clone(), std::mem::take(&mut roster.listed));
-        for ((path, disk), (id, why_absent)) in configured.into_iter().zip(found) {
+        for ((path, disk), (id, absence_reason)) in configured.into_iter().zip(found) {
             let known = before.extract_if(.., |it| it.id == id).next();
             let is_new = known.is_none();
             let listed = Listed {
@@ -96,10 +93,10 @@ impl Dirs {
                 ..Listed::new(id, &path)
             };
             let dir = self.add(&listed, path.clone(), disk);
-            match why_absent {
+            match absence_reason {
                 Some(why) => dir.mark_offline(&why),
                 None => match roster.write_dir_meta(&*dir.disk, &path, id, &first.path) {
-                    Ok(()) if is_new => log::info!(dir = %path.display(), "added a new log directory"),
+                    Ok(()) if is_new => tracing::info!(dir = %path.display(), "added a new log directory"),
                     Ok(()) => {}
                     Err(source) if is_new => return Err(DataDirError::Io { path, source }),
                     Err(error) => dir.mark_offline(&error),
@@ -109,7 +106,7 @@ impl Dirs {
         }
         for listed in before {
             if !homes.contains(&listed.id) && !listed.replaced.iter().any(|id| homes.contains(id)) {
-                log::info!(dir = %listed.path.display(), "a log directory without partitions was removed from log.dirs");
+                tracing::info!(dir = %listed.path.display(), "a log directory without partitions was removed from log.dirs");
                 continue;
             }
             self.add(&listed, listed.path.clone(), first.disk.clone())
@@ -169,7 +166,7 @@ fn resolve_dir_ids(
             },
             (_, Some(expected)) => {
                 let id = missing.remove(expected).id;
-                (id, roster.why_absent(&**disk, &Listed::new(id, path)))
+                (id, roster.absence_reason(&**disk, &Listed::new(id, path)))
             }
             (DirContent::Empty, None) => (Uuid::new_v4(), None),
             (DirContent::Unusable(why), None) => return unfit(why.clone()),

@@ -6,8 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 use storage::disk::is_out_of_descriptors;
 
-use super::{Dirs, LOG_TARGET, LogDir, Space};
-use crate::base::log;
+use super::{Dirs, LogDir, Space};
 use crate::data_dir::META;
 use crate::data_dir::partition_dir::count_strays;
 use crate::data_dir::roster::{property_value, read_text};
@@ -59,7 +58,7 @@ impl LogDir {
 
     /// The filesystem's usage. Measured now for the first directory; the others return the result of their last probe.
     pub fn space(&self) -> io::Result<Space> {
-        match self.why_offline() {
+        match self.offline_reason() {
             Some(reason) => Err(io::Error::other(reason)),
             None if self.is_first() => self.measure_space(),
             None => Ok(*self.last_space.lock()),
@@ -111,9 +110,9 @@ impl Dirs {
         for (dir, is_blocked) in self.all().iter().zip(blocked) {
             let was_blocked = dir.is_blocked.swap(is_blocked, Ordering::Relaxed);
             if is_blocked && !was_blocked {
-                log::warn!(dir = %dir.path.display(), "a log directory is not responding; rejecting requests for its partitions");
+                tracing::warn!(dir = %dir.path.display(), "a log directory is not responding; rejecting requests for its partitions");
             } else if was_blocked && !is_blocked && !dir.is_offline() {
-                log::info!(dir = %dir.path.display(), "the log directory is responding again");
+                tracing::info!(dir = %dir.path.display(), "the log directory is responding again");
             }
         }
     }

@@ -15,20 +15,17 @@ use storage::disk::Disk;
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-use crate::base::log;
 use crate::data_dir::whole;
 use crate::metadata::image::{CORDONED, Image, ResourceType};
 use crate::store::ring::DirRing;
-use crate::store::tasks::Errands;
+use crate::store::tasks::TaskPool;
 
 use health::PendingIo;
 pub(crate) use health::{NOT_RESPONDING, STALL_THRESHOLD_MS};
 
-const LOG_TARGET: &str = "broker::node::dirs";
-
 /// The configuration of a node's secondary log directories: all but the first.
 #[derive(Default)]
-pub struct FurtherDirs {
+pub struct SecondaryDirs {
     /// Each path with its disk. Directories on one filesystem share a `Disk`.
     pub dirs: Vec<(PathBuf, Arc<dyn Disk>)>,
     /// The static value of `cordoned.log.dirs`.
@@ -48,7 +45,7 @@ pub struct LogDir {
     pub(crate) path: PathBuf,
     pub(crate) disk: Arc<dyn Disk>,
     /// The task queue that writes replicated batches here. The first directory uses the node's queue.
-    pub(crate) tasks: Option<Arc<Errands>>,
+    pub(crate) tasks: Option<Arc<TaskPool>>,
     pub(crate) ring: DirRing,
     offline: OnceLock<String>,
     pending_io: PendingIo,
@@ -97,7 +94,7 @@ impl LogDir {
     }
 
     /// The reason if the directory is offline, which lasts until a restart.
-    pub fn why_offline(&self) -> Option<&str> {
+    pub fn offline_reason(&self) -> Option<&str> {
         self.offline.get().map(String::as_str)
     }
 
@@ -110,7 +107,7 @@ impl LogDir {
         assert!(!self.is_first(), "the first log directory cannot go offline");
         let reason = format!("log directory {} is offline: {why}", self.whole_path().display());
         if self.offline.set(reason.clone()).is_ok() {
-            log::error!(
+            tracing::error!(
                 "{reason}; its partitions are offline on this node, and other directories are unaffected; see docs/operating/disks.md"
             );
         }

@@ -19,7 +19,6 @@ const FIRST_ROUND_SIZE: usize = 100;
 
 impl Flusher {
     /// Limits the shutdown's checkpoints to those that can be written within this time from now.
-    #[doc(hidden)]
     pub fn limit_checkpoints(&self, within: Duration) {
         let deadline_ms = self.context.clock.monotonic_ms() + within.as_millis() as u64;
         _ = self.checkpoint_deadline_ms.set(deadline_ms);

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use consensus::{BatchEnd, Durability, Fate};
+use consensus::{BatchEnd, CommitStatus, Durability};
 
 use super::parallel::ParallelPool;
 use super::pass::{FlushCounters, FlushPass, PendingFlush, abort_on_panic};
@@ -103,7 +103,7 @@ impl Flusher {
             }
         }
         // A pass may have committed the batch before it was queued. Then no waiter will start the next pass.
-        if urgency == Urgency::WhenAwaited && partition.fate(end) != Fate::Open {
+        if urgency == Urgency::WhenAwaited && partition.commit_status(end) != CommitStatus::Open {
             self.for_dir(partition.dir()).queue.wake_flusher_if_needed();
         }
     }
@@ -118,7 +118,7 @@ impl Flusher {
     pub(crate) fn flush_due(&self, now_ms: u64) {
         self.push_all(self.cached.take_due(now_ms));
         if PendingRecoveryPoints::is_sync_due(&self.context, now_ms) {
-            self.context.journal.hurry();
+            self.context.journal.expedite();
             self.queue.request_journal_sync();
         }
         self.requeue_stalled();

@@ -17,17 +17,15 @@ use std::time::{Duration, Instant};
 use consensus::{Durability, ReplicaFlush};
 use storage::journal::JournalError;
 use storage::log::{CheckpointFiles, LogError, LogFlush};
-use storage::planted::Defect;
+use storage::planted::Bug;
 
 use super::flusher::Flusher;
 use super::queue::Urgency;
 use super::stalled::{REPORT_LOCK_TIMEOUT, stays_locked_for};
 use super::wakeups;
-use crate::base::log;
 use crate::store::partition::Partition;
 use crate::store::ring::{Drain, RingWrite};
 
-const LOG_TARGET: &str = "broker::node::flush::pass";
 /// With at least this many files, one `syncfs` is cheaper than syncing each file.
 const MIN_FILES_FOR_SYNCFS: usize = 12;
 /// A drain syncs its logs serially if that is estimated to take at most this long. No client waits for a drain, and
@@ -236,7 +234,7 @@ impl FlushPass {
         if !write_checkpoints(&self.flushes, flusher) {
             self.flushes.iter().for_each(|it| it.partition.check_healthy());
         }
-        let has_succeeded = |it: &&PendingFlush| it.result.is_ok() || Defect::RingFreedAfterFailedSync.is_planted();
+        let has_succeeded = |it: &&PendingFlush| it.result.is_ok() || Bug::RingFreedAfterFailedSync.is_planted();
         let succeeded = self.flushes.iter().filter(has_succeeded);
         if let Some(drain) = self.drain {
             for PendingFlush { partition, .. } in &self.flushes {
@@ -324,7 +322,7 @@ fn sync_journal(flushes: &[PendingFlush], flusher: &Flusher) -> Result<(), Journ
         return journal.sync().map(|_| ()).inspect_err(|error| {
             counters.failures.fetch_add(1, Ordering::Relaxed);
             if let Some(repeated) = flusher.context.rate_limit_log("syncing the journal", error) {
-                log::error!(%error, repeated, "cannot sync the journal");
+                tracing::error!(%error, repeated, "cannot sync the journal");
             }
         });
     }
@@ -371,7 +369,7 @@ fn sync_logs(flushes: &mut Vec<PendingFlush>, flusher: &Flusher, parallel_from: 
             && !pending.partition.is_closed()
         {
             flusher.counters.failures.fetch_add(1, Ordering::Relaxed);
-            log::error!(%error, "a sync failed");
+            tracing::error!(%error, "a sync failed");
         }
     }
 }

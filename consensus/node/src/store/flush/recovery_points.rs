@@ -9,11 +9,9 @@ use std::sync::atomic::Ordering;
 use parking_lot::Mutex;
 use storage::journal::{GroupId, Record};
 
-use crate::base::log;
 use crate::store::context::NodeContext;
 use crate::store::partition::Partition;
 
-const LOG_TARGET: &str = "broker::node::flush::marks";
 /// The maximum time between writing a mark and syncing it.
 const MAX_SYNC_DELAY_MS: u64 = 800;
 /// The replicas of one journal write are all locked for its duration.
@@ -54,7 +52,7 @@ impl PendingRecoveryPoints {
             }
             if let Err(error) = context.journal.append_lazily(&records, context.clock.monotonic_ms()) {
                 if let Some(repeated) = context.rate_limit_log("marks", &error) {
-                    log::warn!(%error, repeated, "cannot record the synced offsets in the journal; the next start will read more data");
+                    tracing::warn!(%error, repeated, "cannot record the synced offsets in the journal; the next start will read more data");
                 }
                 replicas.iter_mut().for_each(|replica| replica.mark_refused());
                 self.schedule(chunk.to_vec());

@@ -4,13 +4,10 @@
 //! succeed although data was lost. Concurrent calls all receive the error.
 
 use super::pass::FlushCounters;
-use crate::base::log;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::RwLock;
-
-const LOG_TARGET: &str = "broker::node::flush::whole_sync";
 
 /// The `syncfs` state of one filesystem.
 #[derive(Debug, Default)]
@@ -37,7 +34,7 @@ impl FilesystemSync {
                 true
             }
             Err(error) if error.kind() == io::ErrorKind::Unsupported => {
-                log::info!(reason = %error, "syncfs is unavailable; syncing files individually");
+                tracing::info!(reason = %error, "syncfs is unavailable; syncing files individually");
                 self.is_unsupported.store(true, Ordering::Relaxed);
                 false
             }
@@ -45,7 +42,7 @@ impl FilesystemSync {
                 counters.filesystem_syncs.fetch_add(1, Ordering::Relaxed);
                 counters.failures.fetch_add(1, Ordering::Relaxed);
                 counters.filesystem_failures.fetch_add(1, Ordering::Release);
-                log::error!(%error, "syncfs failed; syncing files individually");
+                tracing::error!(%error, "syncfs failed; syncing files individually");
                 false
             }
         }

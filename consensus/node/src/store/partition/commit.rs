@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use consensus::{BatchEnd, Fate};
+use consensus::{BatchEnd, CommitStatus};
 
 use super::Partition;
 use super::waiters::Committed;
@@ -30,11 +30,11 @@ impl Commit {
 
     /// Whether the batch is committed and stored on `min.insync.replicas` replicas.
     pub fn is_done(&self) -> bool {
-        self.partition.fate(self.end) == Fate::Committed && self.partition.meets_min_isr(self.end)
+        self.partition.commit_status(self.end) == CommitStatus::Committed && self.partition.meets_min_isr(self.end)
     }
 
     /// Starts replicating and flushing the batch without waiting.
-    pub fn hurry(&self) {
+    pub fn expedite(&self) {
         match self.is_done() {
             true => self.partition.dispatch_outbound(),
             false => self.partition.expedite_writes(),
@@ -66,6 +66,6 @@ impl Commit {
 
 impl Drop for Commit {
     fn drop(&mut self) {
-        self.hurry();
+        self.expedite();
     }
 }

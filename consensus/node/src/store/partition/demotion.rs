@@ -6,9 +6,6 @@ use std::sync::atomic::Ordering;
 use consensus::{Membership, MembershipChange};
 
 use super::Partition;
-use crate::base::log;
-
-const LOG_TARGET: &str = "broker::node::partition::demotion";
 
 impl Partition {
     /// As the leader, proposes the change that `decide` returns for the current members, where `AddLearner` demotes a voter. Returns
@@ -39,7 +36,7 @@ impl Partition {
             self.announce_failure();
         }
         result
-            .inspect_err(|error| log::debug!(partition = %self, %change, %error, "membership change postponed"))
+            .inspect_err(|error| tracing::debug!(partition = %self, %change, %error, "membership change postponed"))
             .is_ok()
     }
 }

@@ -60,7 +60,7 @@ impl Partition {
         fetch: impl Fn(u64) -> Result<Option<Fetched>, LogError>,
     ) -> Result<Option<Fetched>, LogError> {
         match fetch(max_bytes) {
-            Err(LogError::Damaged(_)) if !self.has_company() => fetch(0),
+            Err(LogError::Damaged(_)) if !self.may_be_replicated() => fetch(0),
             fetched => fetched,
         }
     }
@@ -71,7 +71,6 @@ impl Partition {
     }
 
     /// Like [`Partition::fetch_may_wait`], for a fetch of up to `max_bytes`.
-    #[doc(hidden)]
     pub fn fetch_may_wait_for(&self, from: i64, max_bytes: u64) -> bool {
         self.needs_verification(from) || self.reader.may_wait_for(from, max_bytes)
     }

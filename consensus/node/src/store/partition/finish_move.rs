@@ -13,12 +13,10 @@ use storage::planted::Bug;
 use uuid::Uuid;
 
 use super::open::OpenPartition;
-use crate::base::log;
 use crate::data_dir::partition_dir::{DELETE_SUFFIX, dir_exists, is_partition_name, retired_path, topic_id_of};
 use crate::store::dirs::LogDir;
 use crate::store::journal::JournalExt;
 
-const LOG_TARGET: &str = "broker::node::partition::arrival";
 /// Suffix of the copy of a partition that moves, as in Kafka.
 const FUTURE_SUFFIX: &str = "-future";
 
@@ -37,7 +35,7 @@ pub(crate) fn parse_future_name(name: &str) -> Option<GroupId> {
 impl OpenPartition<'_> {
     /// Completes a committed move, if any, and records the partition's log directory in the journal.
     pub(super) fn finish_move(&mut self) -> Result<(), ReplicaError> {
-        if let Some(reason) = self.dir.why_offline() {
+        if let Some(reason) = self.dir.offline_reason() {
             return Err(ReplicaError::Poisoned(reason.to_owned()));
         }
         if self.state.home.moving == Moving::Arriving {
@@ -53,7 +51,7 @@ impl OpenPartition<'_> {
                 .filter(|it| it.id != self.dir.id && !it.is_offline() && !it.is_stalled())
             {
                 if let Err(error) = self.remove_old_dir(old_dir) {
-                    log::warn!(dir = %old_dir.path.display(), %error, "cannot remove the old directory of a moved partition");
+                    tracing::warn!(dir = %old_dir.path.display(), %error, "cannot remove the old directory of a moved partition");
                 }
             }
             self.state.home.moving = Moving::No;

@@ -4,13 +4,10 @@ use std::sync::atomic::Ordering;
 
 use consensus::{Durability, Replica, ReplicaError, ReplicaFlush, RingFlush, Role};
 use storage::log::LogError;
-use storage::planted::Defect;
+use storage::planted::Bug;
 
 use super::{NOT_NEWLY_CREATED, Partition};
 use crate::base::clock::TICK_MS;
-use crate::base::log;
-
-const LOG_TARGET: &str = "broker::node::partition::flushing";
 
 impl Partition {
     /// Whether the partition needs a flush now, because something is waiting for a sync.
@@ -63,7 +60,7 @@ impl Partition {
     /// Takes the batches that the write-ahead ring can make durable. The metadata log never uses the ring, so that
     /// tools find all of it in its segments.
     pub(crate) fn take_ring_flush(&self) -> Option<RingFlush> {
-        let is_metadata = self.is_metadata() && !Defect::RingTakesMetadata.is_planted();
+        let is_metadata = self.is_metadata() && !Bug::RingTakesMetadata.is_planted();
         let may_use_ring = !is_metadata && self.durability() == Durability::Synced;
         if !may_use_ring || (self.wants_segment_sync() && !self.is_syncing_segments()) {
             return None;
@@ -134,7 +131,7 @@ impl Partition {
             // The files of a deleted topic may be gone before its last flush.
             Err(_) if self.is_closed() => {}
             Err(error) => {
-                log::error!(partition = %self, %error, "the partition is out of service");
+                tracing::error!(partition = %self, %error, "the partition is out of service");
                 self.announce_failure();
             }
         }
@@ -142,7 +139,7 @@ impl Partition {
 
     /// After a failed `syncfs`, fails the partition if it has unsynced directory entries.
     pub(crate) fn fail_if_dir_unsynced(&self) {
-        if self.with_replica(|replica| Ok(replica.doubt_names())) == Some(true) {
+        if self.with_replica(|replica| Ok(replica.mark_directory_unsynced())) == Some(true) {
             self.announce_failure();
         }
     }

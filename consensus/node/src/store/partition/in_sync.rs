@@ -116,7 +116,6 @@ impl Partition {
     }
 
     /// Whether the ISR is exactly as large as acks=all requires. `copies` counts the replicas and the tie-breaker.
-    #[doc(hidden)]
     pub fn is_at_min_isr(&self, copies: usize) -> bool {
         let counted = copies.saturating_sub(self.uncounted_nodes().len());
         self.replication.in_sync.count.load(Ordering::Relaxed).min(counted) == self.min_replicas().min(counted)
@@ -124,7 +123,7 @@ impl Partition {
 
     /// Whether a committed batch is on `min.insync.replicas` replicas.
     pub(super) fn meets_min_isr(&self, end: BatchEnd) -> bool {
-        if !self.has_company() {
+        if !self.may_be_replicated() {
             return true;
         }
         if let Some(is_met) = self.is_on_listed_replicas(end) {
@@ -144,7 +143,6 @@ impl Partition {
     }
 
     /// Waits until a batch meets `min.insync.replicas`. Returns `false` if the ISR is too small or leadership is lost.
-    #[doc(hidden)]
     pub async fn wait_for_min_isr(&self, end: BatchEnd) -> bool {
         loop {
             let progress = self.replication.in_sync.progress.notified();

@@ -37,7 +37,7 @@ impl Partition {
 
     /// The replica, or a failed placeholder if the directory is offline.
     pub(super) fn active_replica(&self) -> &Mutex<Replica> {
-        let Some(reason) = self.dir().why_offline() else {
+        let Some(reason) = self.dir().offline_reason() else {
             return &self.replica;
         };
         self.dir_state.failed.get_or_init(|| {

@@ -15,12 +15,10 @@ use storage::planted::Bug;
 use uuid::Uuid;
 
 use super::open::OpenPartition;
-use crate::base::log;
 use crate::data_dir::partition_dir::{has_no_records, keep_as_stray, retired_path};
 use crate::metadata::image::Image;
 use crate::store::journal::JournalExt;
 
-const LOG_TARGET: &str = "broker::node::partition::succession";
 /// Suffix of a corrupt replica's directory, which is kept until its replacement has caught up.
 const DAMAGED_SUFFIX: &str = "-damaged";
 
@@ -63,7 +61,7 @@ impl OpenPartition<'_> {
 
     /// Like `recover_unclean`, with an already opened replica.
     pub(super) fn recover_unclean_from(&mut self, replica: Replica, term: u64) -> Result<(), ReplicaError> {
-        log::warn!(dir = %self.files.dir.display(), end = replica.reader().end_offset(), "unclean recovery: the partition restarts from this replica's log");
+        tracing::warn!(dir = %self.files.dir.display(), end = replica.reader().end_offset(), "unclean recovery: the partition restarts from this replica's log");
         let is_read = replica.damage().is_none();
         self.write_journal(replica.refound(&self.state, self.member, term))?;
         if is_read {
@@ -103,7 +101,7 @@ impl OpenPartition<'_> {
             // This log is an unfinished rebuild. Keep the original corrupt log instead.
             _ if disk.list(&damaged).is_ok() => disk.remove_dir_all(dir)?,
             _ => {
-                log::warn!(dir = %dir.display(), kept = %damaged.display(), "rebuilding this replica from the leader");
+                tracing::warn!(dir = %dir.display(), kept = %damaged.display(), "rebuilding this replica from the leader");
                 move_dir(disk, dir, &damaged)?;
             }
         }

@@ -31,7 +31,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
-use consensus::{Append, AppendError, BatchEnd, Durability, Fate, Leadership, Replica, ReplicaError, Role};
+use consensus::{Append, AppendError, BatchEnd, CommitStatus, Durability, Leadership, Replica, ReplicaError, Role};
 use parking_lot::Mutex;
 use storage::journal::GroupId;
 use storage::log::LogReader;
@@ -40,7 +40,6 @@ use storage::producer_state::ProducerStates;
 use storage::record_batch::ProducedBatch;
 use weir_settings::{PartitionSettings, RemoteRules};
 
-use crate::base::log;
 use crate::store::dirs::LogDir;
 use crate::store::flush::{FlushCounters, FlushQueue};
 use crate::store::subscribers::{Follower, SharedOption};
@@ -57,8 +56,6 @@ pub use waiters::Committed;
 pub(crate) use append::marker_batch;
 pub(crate) use hosted::HostedPartitions;
 pub(crate) use replication::ReplicaGuard;
-
-const LOG_TARGET: &str = "broker::node::partition";
 
 /// A hook that intercepts every append to a partition.
 pub trait Gate: Send + Sync {
@@ -138,7 +135,7 @@ impl Partition {
         peers: Arc<Peers>,
         dir: Arc<LogDir>,
     ) -> Self {
-        replica.set_tells_commits(settings.followers_serve);
+        replica.set_broadcasts_commits(settings.followers_serve);
         let reader = replica.reader().clone();
         let replication = replication::Replication::new(peers, reader.end_offset());
         let announced = reader.high_watermark().offset.into();
@@ -208,7 +205,6 @@ impl Partition {
         &self.reader
     }
 
-    #[doc(hidden)]
     pub fn traffic(&self) -> &Arc<Traffic> {
         &self.traffic
     }
@@ -226,25 +222,27 @@ impl Partition {
         let mut replica = self.lock_replica();
         let log = settings.log.clone();
         let durability = settings.durability;
-        replica.set_tells_commits(settings.followers_serve);
+        replica.set_broadcasts_commits(settings.followers_serve);
         self.settings.store(settings);
         let result = replica
             .with_log(|held| held.set_config(log))
             .and_then(|()| replica.set_durability(durability));
         if let Err(error) = result {
-            log::debug!(partition = %self, %error, "cannot apply settings: the partition is out of service");
+            tracing::debug!(partition = %self, %error, "cannot apply settings: the partition is out of service");
         }
     }
 
     /// Whether a batch is committed, still pending, or overwritten by another leader.
-    pub fn fate(&self, end: BatchEnd) -> Fate {
+    pub fn commit_status(&self, end: BatchEnd) -> CommitStatus {
         if Bug::AckBeforeSync.is_planted() {
-            return Fate::Committed;
+            return CommitStatus::Committed;
         }
-        match end.fate(&self.reader) {
-            Fate::Committed if self.is_trimmed_metadata(end) => Fate::Overruled,
-            Fate::Overruled if self.is_metadata() && Bug::IdBlockByOffset.is_planted() => Fate::Committed,
-            fate => fate,
+        match end.commit_status(&self.reader) {
+            CommitStatus::Committed if self.is_trimmed_metadata(end) => CommitStatus::Overwritten,
+            CommitStatus::Overwritten if self.is_metadata() && Bug::IdBlockByOffset.is_planted() => {
+                CommitStatus::Committed
+            }
+            commit_status => commit_status,
         }
     }
 
@@ -340,7 +338,7 @@ impl Partition {
         match action(&mut replica) {
             Ok(value) => Some(value),
             Err(error) => {
-                log::debug!(partition = %self, %error, "skipped an operation: the partition is out of service");
+                tracing::debug!(partition = %self, %error, "skipped an operation: the partition is out of service");
                 let has_failed = !was_down && replica.role() == Role::Down;
                 drop(replica);
                 if has_failed {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use consensus::{BatchEnd, Fate};
+use consensus::{BatchEnd, CommitStatus};
 use storage::log::Replacement;
 use tokio::sync::{Notify, oneshot};
 
@@ -25,8 +25,8 @@ impl Partition {
         // The watermark may have moved between the append and now, or the partition failed.
         if self.is_known_failed() {
             self.update_waiters(Waiters::fail);
-        } else if self.fate(end) != Fate::Open {
-            self.update_waiters(|waiters| waiters.complete_up_to(end.offset, |end| self.fate(end)));
+        } else if self.commit_status(end) != CommitStatus::Open {
+            self.update_waiters(|waiters| waiters.complete_up_to(end.offset, |end| self.commit_status(end)));
         }
         receiver
     }
@@ -115,7 +115,7 @@ impl Partition {
         if self.announced.fetch_max(offset, Ordering::AcqRel) >= offset {
             return;
         }
-        self.update_waiters(|waiters| waiters.complete_up_to(offset, |end| self.fate(end)));
+        self.update_waiters(|waiters| waiters.complete_up_to(offset, |end| self.commit_status(end)));
         if let Some(subscriber) = self.subscriber.get() {
             subscriber.committed(offset);
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use consensus::{OpenReplica, Replica, ReplicaError};
 use parking_lot::Mutex;
-use storage::disk::{is_lost, remove_if_there, write_all_at};
+use storage::disk::{is_lost, remove_if_exists, write_all_at};
 use storage::journal::{GroupId, GroupState, Journal};
 use storage::log::{LogError, LogFiles, PARTITION_METADATA, Recovered, Recovery, StopKind};
 use storage::planted::Bug;
@@ -15,7 +15,7 @@ use weir_settings::{PartitionSettings, RemoteRules};
 use super::remote_recovery::RemoteRecoveries;
 use super::traffic::Traffic;
 use super::{Partition, finish_install};
-use crate::base::{METADATA_TOPIC_ID, log, topic_id};
+use crate::base::{METADATA_TOPIC_ID, topic_id};
 use crate::data_dir::partition_dir;
 use crate::metadata::image::UncleanRecovery;
 use crate::metadata::record::SnapshotPart;
@@ -23,8 +23,6 @@ use crate::store::deferred_removal::Removals;
 use crate::store::dirs::LogDir;
 use crate::store::flush::{FlushCounters, FlushQueue};
 use crate::transport::Peers;
-
-const LOG_TARGET: &str = "broker::node::partition::open";
 
 /// The parameters for opening a partition.
 pub(crate) struct OpenPartition<'a> {
@@ -128,7 +126,7 @@ impl OpenPartition<'_> {
             recovered => recovered.map_err(|error| ReplicaError::Unavailable(error.to_string()))?,
         };
         if let Some(damage) = &recovered.damage {
-            log::error!(partition = %self.files.dir.display(), %damage, "quarantined");
+            tracing::error!(partition = %self.files.dir.display(), %damage, "quarantined");
         } else {
             self.write_partition_metadata(&mut recovered.log).map_err(|error| {
                 let path = self.files.dir.join(PARTITION_METADATA);
@@ -154,7 +152,7 @@ impl OpenPartition<'_> {
         };
         match open(recovered) {
             Err(ReplicaError::Damaged(reason)) => {
-                log::error!(partition = %self.files.dir.display(), reason, "quarantined");
+                tracing::error!(partition = %self.files.dir.display(), reason, "quarantined");
                 open(unreadable(reason))
             }
             opened => opened,
@@ -223,7 +221,7 @@ impl OpenPartition<'_> {
     fn topic_id_on_disk(&self) -> std::io::Result<Option<Uuid>> {
         match partition_dir::topic_id_of(&*self.files.disk, &self.files.dir) {
             Err(error) if is_lost(&error) && self.state.synced_mark.is_some() => {
-                log::warn!(dir = %self.files.dir.display(), %error, "cannot read {PARTITION_METADATA}; recreating it");
+                tracing::warn!(dir = %self.files.dir.display(), %error, "cannot read {PARTITION_METADATA}; recreating it");
                 Ok(None)
             }
             result => result,
@@ -240,7 +238,7 @@ impl OpenPartition<'_> {
             }
             return Ok(());
         }
-        remove_if_there(&*self.files.disk, &path)?;
+        remove_if_exists(&*self.files.disk, &path)?;
         let file = self.files.disk.create(&path)?;
         let content = format!("version: 0\ntopic_id: {}\n", topic_id::encode(self.id.topic_id));
         write_all_at(&*file, &[content.as_bytes()], 0)?;

@@ -99,7 +99,7 @@ impl Partition {
     /// ReadIndex: resolves when this replica has committed everything that any replica acknowledged before the call.
     /// `None` on a sole voter: no wait needed. Fails if no leader has a majority, or the partition is out of service.
     pub fn readable(self: &Arc<Self>) -> Option<oneshot::Receiver<()>> {
-        if !self.has_company() || self.lock_replica().leads_alone() {
+        if !self.may_be_replicated() || self.lock_replica().is_sole_leader() {
             return None;
         }
         let (sender, receiver) = oneshot::channel();
@@ -115,7 +115,7 @@ impl Partition {
     pub fn confirm_lead(&self) -> oneshot::Receiver<()> {
         match self.leader_epoch() {
             // An unreplicated partition can have no other leader.
-            None if !self.has_company() => self.confirm_lead_in(0),
+            None if !self.may_be_replicated() => self.confirm_lead_in(0),
             Some(epoch) => self.confirm_lead_in(epoch),
             None => oneshot::channel().1,
         }
@@ -124,7 +124,7 @@ impl Partition {
     /// Like [`Partition::confirm_lead`], for a result that was read in `epoch`, which may have ended.
     pub fn confirm_lead_in(&self, epoch: i32) -> oneshot::Receiver<()> {
         let (sender, receiver) = oneshot::channel();
-        if !self.has_company() || Bug::DeposedCoordinatorAnswers.is_planted() {
+        if !self.may_be_replicated() || Bug::DeposedCoordinatorAnswers.is_planted() {
             _ = sender.send(());
         } else if self.leader_epoch() == Some(epoch) {
             self.replication.reads.0.lock().push(Some(epoch), sender);

@@ -9,13 +9,10 @@
 use consensus::{Replica, ReplicaError};
 use storage::journal::EntryKind;
 use storage::log::{Log, StopKind};
-use storage::planted::Defect;
+use storage::planted::Bug;
 use storage::record_batch::Marker;
 
 use super::open::OpenPartition;
-use crate::base::log;
-
-const LOG_TARGET: &str = "broker::node::partition::succession";
 
 impl OpenPartition<'_> {
     /// Aborts the open transactions of the surviving `replica`, and returns it reopened if there were any.
@@ -24,7 +21,7 @@ impl OpenPartition<'_> {
         let is_resolved_later = replica.damage().is_some() || self.settings.link.is_some();
         if is_resolved_later
             || self.has_all_committed_entries(&replica)
-            || Defect::RecoveryLeavesTransactionsOpen.is_planted()
+            || Bug::RecoveryLeavesTransactionsOpen.is_planted()
         {
             return Ok(replica);
         }
@@ -33,7 +30,7 @@ impl OpenPartition<'_> {
             return Ok(replica);
         }
         drop(replica);
-        log::warn!(dir = %self.files.dir.display(), transactions = markers.len(), "unclean recovery: aborting the open transactions");
+        tracing::warn!(dir = %self.files.dir.display(), transactions = markers.len(), "unclean recovery: aborting the open transactions");
         // The log has been recovered in this run.
         self.stop = StopKind::Killed;
         self.reload_state();

@@ -11,18 +11,15 @@ use consensus::{RemoteState, ReplicaError, sole_voter};
 use parking_lot::Mutex;
 use storage::journal::{CleanedSegment, EpochStart, GroupId, GroupState};
 use storage::log::{LogReader, StopKind};
-use storage::planted::Defect;
+use storage::planted::Bug;
 use storage::record_batch::Marker;
 use weir_settings::RemoteRules;
 
 use super::finish_install;
 use super::open::OpenPartition;
-use crate::base::log;
 use crate::data_dir::partition_dir::keep_as_stray;
 use crate::store::dirs::LogDir;
 use crate::transport::Manifest;
-
-const LOG_TARGET: &str = "broker::node::partition::succession";
 
 /// The recoveries on this node that wait for the store.
 pub(crate) type RemoteRecoveries = Mutex<BTreeMap<GroupId, RemoteRecovery>>;
@@ -94,7 +91,7 @@ impl OpenPartition<'_> {
         drop(all);
         let replica = self.open()?;
         let state = replica.leadership().remote().get();
-        let is_tiered = (rules.is_enabled || state.is_some()) && !Defect::RemoteRecoveryKeepsPointer.is_planted();
+        let is_tiered = (rules.is_enabled || state.is_some()) && !Bug::RemoteRecoveryKeepsPointer.is_planted();
         // A corrupt survivor comes here again after its repair.
         let Some(progress) = replica.reach().filter(|_| is_tiered) else {
             let replica = self.abort_open_transactions(replica)?;
@@ -148,11 +145,11 @@ impl OpenPartition<'_> {
         };
         self.write_journal(finish_install::journal_records(&known, &manifest, log.segments).collect())?;
         let dir = &self.files.dir;
-        log::warn!(dir = %dir.display(), end = log.end, "unclean recovery: the partition restarts from the end of its remote log");
+        tracing::warn!(dir = %dir.display(), end = log.end, "unclean recovery: the partition restarts from the end of its remote log");
         // Keep the replaced log as a stray. If that fails, reopening the partition deletes it, which loses no committed
         // record that the store lacks.
         if let Err(error) = keep_as_stray(&*self.files.disk, dir, dir, self.id.topic_id) {
-            log::warn!(dir = %dir.display(), %error, "cannot keep the replaced log");
+            tracing::warn!(dir = %dir.display(), %error, "cannot keep the replaced log");
         }
         Ok(())
     }

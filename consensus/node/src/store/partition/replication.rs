@@ -17,12 +17,10 @@ use super::in_sync::IsrState;
 use super::read_index::PendingReads;
 use super::stall::LockAge;
 use super::{NOT_NEWLY_CREATED, Partition, Waiters};
-use crate::base::log;
 use crate::store::flush::{Flusher, Urgency};
-use crate::store::tasks::{Errand, Errands, FollowUpTask};
+use crate::store::tasks::{BackgroundTask, FollowUpTask, TaskPool};
 use crate::transport::{KnownLeader, Peers};
 
-const LOG_TARGET: &str = "broker::node::partition::peers";
 /// Per replica. Batches beyond this limit are dropped, and the leader resends them.
 const MAX_INBOX_BYTES: usize = 64 << 20;
 const MAX_INBOX_MESSAGES: usize = 1_024;
@@ -42,7 +40,7 @@ pub(crate) struct Replication {
     /// Missed ticks are not accumulated, so a node that was paused does not start an election when it resumes.
     tick_pending: AtomicBool,
     /// Steps the messages that the receiving thread could not.
-    inbox_task: OnceLock<Arc<Errand>>,
+    inbox_task: OnceLock<Arc<BackgroundTask>>,
     /// When this replica was first seen to have waiters without being leader (monotonic). Reset to 0 while it leads.
     deposed_ms: AtomicU64,
     /// On the leader, the followers' progress.
@@ -152,7 +150,7 @@ impl Partition {
     }
 
     /// Marks the partition as replicated. Messages that write to disk are stepped on the worker threads of `tasks`.
-    pub(crate) fn start_replication(self: &Arc<Self>, tasks: &Arc<Errands>, flusher: &Arc<Flusher>) {
+    pub(crate) fn start_replication(self: &Arc<Self>, tasks: &Arc<TaskPool>, flusher: &Arc<Flusher>) {
         let (partition, flusher) = (Arc::downgrade(self), Arc::downgrade(flusher));
         let process = move || {
             let (partition, flusher) = (partition.upgrade()?, flusher.upgrade()?);
@@ -171,7 +169,7 @@ impl Partition {
 
     /// Sends the queued outbound frames now.
     pub(crate) fn dispatch_outbound(&self) {
-        if self.has_company() {
+        if self.may_be_replicated() {
             self.replication.peers.dispatch();
         }
     }
@@ -182,7 +180,7 @@ impl Partition {
 
     fn schedule_inbox_task(&self) {
         if let Some(task) = self.replication.inbox_task.get() {
-            task.ask();
+            task.schedule();
         }
     }
 
@@ -306,7 +304,7 @@ impl Partition {
         let known = (i64::from(leader) << 32) | i64::from(epoch);
         if self.replication.logged_leader.swap(known, Ordering::Relaxed) != known {
             self.record_leader(leader);
-            log::debug!(partition = %self, leader, epoch, "the partition leader changed");
+            tracing::debug!(partition = %self, leader, epoch, "the partition leader changed");
         }
     }
 
@@ -339,7 +337,7 @@ impl Partition {
             if let Some(change) = members.next_change(target, &[], has_caught_up) {
                 *confirmation = None;
                 if let Err(error) = replica.propose_membership(&change) {
-                    log::debug!(partition = %self, %change, %error, "membership change postponed");
+                    tracing::debug!(partition = %self, %change, %error, "membership change postponed");
                 }
                 return Ok(false);
             }
@@ -387,7 +385,7 @@ impl Partition {
     /// Shortens the election timeout, because the leader died or the partition is new. The replica with the lowest
     /// `rank` campaigns first.
     pub(crate) fn expedite_election(&self, rank: usize) {
-        self.lock_replica().hasten_election(rank);
+        self.lock_replica().start_fast_election(rank);
     }
 
     /// The first readable offset of the local log, including committed deletions that this replica has not applied yet.
@@ -424,7 +422,7 @@ impl Partition {
     }
 
     /// Whether the partition is replicated, or may become so.
-    pub fn has_company(&self) -> bool {
+    pub fn may_be_replicated(&self) -> bool {
         self.replication.inbox_task.get().is_some()
     }
 

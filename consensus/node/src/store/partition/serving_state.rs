@@ -19,7 +19,7 @@ impl Partition {
     }
 
     /// Like [`Partition::out_of_service`], with the kind of fault. Also reports transient I/O errors while in service.
-    pub fn trouble(&self) -> Option<PartitionFault> {
+    pub fn fault(&self) -> Option<PartitionFault> {
         let Some(replica) = self.lock_replica_unless_stuck() else {
             let (kind, reason) = (FaultKind::Unavailable, NOT_RESPONDING.to_owned());
             return Some(PartitionFault { kind, reason });
@@ -102,7 +102,7 @@ impl Partition {
         drop(replica);
         // No file is created in an offline directory, and waiting for a thread that is stuck there could block forever.
         if !self.dir().is_offline() {
-            self.reader.files().let_go();
+            self.reader.files().release_directory();
         }
         self.announce_failure();
         true

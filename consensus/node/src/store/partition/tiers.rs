@@ -7,7 +7,7 @@ use std::num::NonZeroU32;
 
 use consensus::RemoteState;
 use storage::log::LocalRetention;
-use storage::planted::Defect;
+use storage::planted::Bug;
 use tiered_storage::Pointer;
 use weir_settings::RemoteRules;
 
@@ -53,7 +53,7 @@ impl Partition {
 
     /// Whether a [hold](Self::remote_hold) applies, so that uploaded segments must stay on every replica's disk.
     pub(crate) fn holds_segments(&self) -> bool {
-        self.remote_hold().is_some() && !Defect::RemoteHoldIgnored.is_planted()
+        self.remote_hold().is_some() && !Bug::RemoteHoldIgnored.is_planted()
     }
 
     /// Whether there is a remote log that cannot stand in for local records: it is to be deleted, or the partition is a table.
@@ -86,13 +86,13 @@ impl Partition {
         };
         // A gap is possible: before tiering was enabled, this replica may have expired records that the leader has yet
         // to upload.
-        let has_gap = local > pointer.end() && !Defect::RemoteGapIgnored.is_planted();
+        let has_gap = local > pointer.end() && !Bug::RemoteGapIgnored.is_planted();
         if has_gap || committed >= local {
             return (local, local, None);
         }
         // Read locally compacted offsets from the store too: it may still have a value whose tombstone this replica has
         // removed.
-        let cleaned_end = match self.settings().log.compact && !Defect::RemoteCleanedReadLocally.is_planted() {
+        let cleaned_end = match self.settings().log.compact && !Bug::RemoteCleanedReadLocally.is_planted() {
             true => self.reader.first_uncleaned().min(pointer.end()),
             false => local,
         };
@@ -110,7 +110,7 @@ impl Partition {
     pub(crate) fn local_retention(&self, rules: &RemoteRules) -> Option<LocalRetention> {
         let is_held = self.holds_segments();
         let mut uploaded_end = self.remote_pointer().map(|it| if is_held { 0 } else { it.end() });
-        if Defect::RemoteRetentionByConfig.is_planted() {
+        if Bug::RemoteRetentionByConfig.is_planted() {
             uploaded_end = rules.is_enabled.then(|| uploaded_end.unwrap_or(i64::MAX));
         }
         // With `compact,delete`, ignore a local limit that equals the total one. A replica that expired segments before
@@ -134,7 +134,7 @@ impl Partition {
     /// The local cleaner works only below this offset. Call it after reading the last stable offset.
     pub(crate) fn cleanable_end(&self) -> i64 {
         match self.remote_pointer() {
-            Some(pointer) if !Defect::RemoteCleanerAboveEnd.is_planted() => pointer.end(),
+            Some(pointer) if !Bug::RemoteCleanerAboveEnd.is_planted() => pointer.end(),
             _ => i64::MAX,
         }
     }

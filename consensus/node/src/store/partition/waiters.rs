@@ -6,7 +6,7 @@
 use std::collections::binary_heap::{BinaryHeap, PeekMut};
 use std::sync::Arc;
 
-use consensus::{BatchEnd, Fate};
+use consensus::{BatchEnd, CommitStatus};
 use tokio::sync::{Notify, oneshot};
 
 /// The outcome of waiting for a batch to commit.
@@ -17,7 +17,7 @@ pub enum Committed {
     /// The partition went out of service first.
     Never,
     /// Another leader's batch replaced it.
-    Overruled,
+    Overwritten,
     /// Leadership was lost, or too few replicas are in sync. The batch may or may not be committed.
     Unknown,
 }
@@ -81,13 +81,13 @@ impl Waiters {
         self.fetches.push(fetch);
     }
 
-    /// Completes the waiters up to the new high watermark `offset`. `fate` tells whether a batch was overwritten.
-    pub(crate) fn complete_up_to(&mut self, offset: i64, fate: impl Fn(BatchEnd) -> Fate) {
+    /// Completes the waiters up to the new high watermark `offset`. `commit_status` tells whether a batch was overwritten.
+    pub(crate) fn complete_up_to(&mut self, offset: i64, commit_status: impl Fn(BatchEnd) -> CommitStatus) {
         while let Some(first) = self.produces.peek_mut().filter(|it| it.end.offset <= offset) {
             let waiter = PeekMut::pop(first);
-            let committed = match fate(waiter.end) {
-                Fate::Overruled => Committed::Overruled,
-                Fate::Committed | Fate::Open => Committed::Yes,
+            let committed = match commit_status(waiter.end) {
+                CommitStatus::Overwritten => Committed::Overwritten,
+                CommitStatus::Committed | CommitStatus::Open => Committed::Yes,
             };
             // The receiver is gone if the producer has disconnected.
             let _ = waiter.sender.send(committed);

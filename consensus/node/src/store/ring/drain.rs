@@ -8,18 +8,16 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use storage::journal::GroupId;
-use storage::planted::Defect;
+use storage::planted::Bug;
 use storage::ring::Ring;
 
 use super::State;
 use super::pins::Pin;
 use super::policy::DRAIN_AFTER_MS;
 use super::writeback::BURST_END_GAP_MS;
-use crate::base::log;
 use crate::store::flush::{FlushPass, Flusher, PendingFlush, abort_on_panic};
 use crate::store::partition::Partition;
 
-const LOG_TARGET: &str = "broker::node::ring::drain";
 /// How often deferred writeback continues if no frame is written.
 const WRITEBACK_INTERVAL_MS: u64 = 5;
 
@@ -49,7 +47,7 @@ impl Drain {
         );
         synced.for_each(|it| state.pins.unpin_below(it.id, Arc::as_ptr(it), head));
         for (group, pin, is_synced) in orphans {
-            if is_synced || Defect::RingFreedAfterFailedSync.is_planted() {
+            if is_synced || Bug::RingFreedAfterFailedSync.is_planted() {
                 state.pins.unpin_below(group, pin.partition.as_ptr(), head);
             }
         }
@@ -61,7 +59,7 @@ impl Drain {
         }
         drop(state);
         if let Err(error) = dir.track_io(|| ring.free_below(tail)) {
-            log::error!(dir = %dir.path.display(), %error, "cannot write the write-ahead ring; syncing segments directly until a restart");
+            tracing::error!(dir = %dir.path.display(), %error, "cannot write the write-ahead ring; syncing segments directly until a restart");
         }
         match ring.has_failed() {
             true => flusher.remove_ring(),
@@ -120,7 +118,7 @@ impl Flusher {
     }
 
     /// Creates and drains write-ahead rings as needed, for a node without background threads.
-    pub fn tend_rings(&self) {
+    pub fn maintain_rings(&self) {
         self.all_flushers().for_each(Flusher::maintain_ring);
     }
 
@@ -130,7 +128,7 @@ impl Flusher {
         }
     }
 
-    /// The first phase of [`Flusher::tend_rings`] for this directory: starts a drain if one is due. Continue as after
+    /// The first phase of [`Flusher::maintain_rings`] for this directory: starts a drain if one is due. Continue as after
     /// [`Flusher::begin`].
     pub fn begin_drain(&self) -> Option<FlushPass> {
         self.create_ring();
@@ -167,7 +165,7 @@ impl Flusher {
         (state.is_draining, state.drained_at) = (true, head);
         state.backlog.clear();
         drop(state);
-        if Defect::RingFreedBeforeSync.is_planted() {
+        if Bug::RingFreedBeforeSync.is_planted() {
             _ = ring.free_below(head);
         }
         let failures = self.handled_syncfs_failures();

@@ -10,16 +10,14 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use storage::planted::Defect;
+use storage::planted::Bug;
 use storage::ring::Ring;
 use uuid::Uuid;
 
 use super::sizing::RESIZE_COOLDOWN_MS;
 use super::{RingPhase, SLOW_PASSES_BEFORE_RING, State};
-use crate::base::log;
 use crate::store::flush::Flusher;
 
-const LOG_TARGET: &str = "broker::node::ring::drain";
 /// A ring is created only if this many times its size is free on disk. A grown ring shrinks if less than half of that
 /// amount is free.
 const FREE_SPACE_FACTOR: u64 = 8;
@@ -57,7 +55,7 @@ impl Flusher {
         };
         let ring = has_space.and_then(|()| self.create_file(id, bytes)).inspect_err(|error| {
             if error.kind() != io::ErrorKind::Interrupted {
-                log::info!(dir = %dir.path.display(), reason = %error, "not using a write-ahead ring; syncing segments directly");
+                tracing::info!(dir = %dir.path.display(), reason = %error, "not using a write-ahead ring; syncing segments directly");
             }
         });
         let mut state = dir.ring.state.lock();
@@ -101,7 +99,7 @@ impl Flusher {
             Err(error) => {
                 state.sizing.retry_at_ms = now_ms + RESIZE_COOLDOWN_MS;
                 drop(state);
-                log::info!(dir = %dir.path.display(), reason = %error, "not resizing the write-ahead ring");
+                tracing::info!(dir = %dir.path.display(), reason = %error, "not resizing the write-ahead ring");
             }
         }
     }
@@ -109,7 +107,7 @@ impl Flusher {
     /// Lets the successor take over, if there is one and the old ring is drained.
     pub(super) fn switch_ring(&self) {
         let mut state = self.dir.ring.state.lock();
-        if (state.pins.len() == 0 || Defect::RingReplacedWhilePinned.is_planted())
+        if (state.pins.len() == 0 || Bug::RingReplacedWhilePinned.is_planted())
             && let Some(old) = state.ring().map(|it| it.name())
             && let Some(successor) = state.successor.take()
         {
@@ -147,7 +145,7 @@ impl Flusher {
         })?;
         // After an error the ring may still be listed in `weir.meta`, so the file is kept for the next startup.
         self.context.register_ring(dir, id).map_err(io::Error::other)?;
-        log::info!(file = %ring.name().path(&dir.path).display(), bytes = ring.size(), "using a write-ahead ring for small flushes");
+        tracing::info!(file = %ring.name().path(&dir.path).display(), bytes = ring.size(), "using a write-ahead ring for small flushes");
         Ok(Arc::new(ring))
     }
 }

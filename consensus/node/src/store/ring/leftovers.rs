@@ -11,17 +11,14 @@ use std::sync::Arc;
 use storage::disk::{Disk, Entry, is_lost};
 use storage::journal::{GroupId, Journal};
 use storage::log::{LogError, LogFiles, Recovery, StopKind};
-use storage::planted::Defect;
+use storage::planted::Bug;
 use storage::ring::{RingBatches, RingContents, RingName};
 use uuid::Uuid;
 
-use crate::base::log;
 use crate::data_dir::ListedRing;
 use crate::data_dir::partition_dir::topic_id_of;
 use crate::store::context::NodeContext;
 use crate::store::dirs::{Dirs, LogDir};
-
-const LOG_TARGET: &str = "broker::node::ring::leftovers";
 
 /// A ring from an earlier run, with the batches of the partitions that have not been opened yet.
 pub(super) struct LeftoverRing {
@@ -93,8 +90,8 @@ fn read_ring(dir: &LogDir, id: Uuid, stop: StopKind) -> io::Result<LeftoverRing>
     };
     match problem {
         // Without a reboot nothing is lost, because the page cache still has the segments' data.
-        Some(problem) if stop != StopKind::Rebooted || name.is_salvaged || Defect::RingLossIgnored.is_planted() => {
-            log::warn!("{problem}; starting without the lost part")
+        Some(problem) if stop != StopKind::Rebooted || name.is_salvaged || Bug::RingLossIgnored.is_planted() => {
+            tracing::warn!("{problem}; starting without the lost part")
         }
         Some(problem) => return Err(io::Error::new(io::ErrorKind::InvalidData, RingDataLoss(problem))),
         None => {}
@@ -115,12 +112,12 @@ impl LogDir {
     /// recovery's initial sync may fail.
     pub(crate) fn ring_batches(&self, group: GroupId) -> io::Result<RingBatches> {
         let mut batches = RingBatches::default();
-        if !self.is_first() && Defect::FurtherRingNotReplayed.is_planted() {
+        if !self.is_first() && Bug::SecondaryRingNotReplayed.is_planted() {
             return Ok(batches);
         }
         for leftover in self.ring.leftovers.lock().iter() {
             let mut found = leftover.batches.get(&group);
-            if Defect::RingReplayIgnoresTopicId.is_planted() {
+            if Bug::RingReplayIgnoresTopicId.is_planted() {
                 found = leftover.batches.values().next();
             }
             batches.merge(found.cloned().unwrap_or_default());
@@ -132,7 +129,7 @@ impl LogDir {
             .map(|ring| ring.name());
         drop(state);
         if let Some(name) = pinned
-            && !Defect::RingSkippedAtReopen.is_planted()
+            && !Bug::RingSkippedAtReopen.is_planted()
         {
             let mut contents = RingContents::read(&*self.disk, &self.path, name)?;
             batches.merge(contents.batches.remove(&group).unwrap_or_default());
@@ -156,7 +153,7 @@ impl LogDir {
         now_ms: i64,
     ) -> io::Result<()> {
         let batches = self.ring_batches(group)?;
-        if batches.end_offset().is_none() || Defect::RingSkippedForStray.is_planted() {
+        if batches.end_offset().is_none() || Bug::RingSkippedForStray.is_planted() {
             return Ok(());
         }
         // During a snapshot install, the journal describes the incoming log instead of this one.
@@ -199,7 +196,7 @@ impl LogDir {
         };
         let is_done = |leftover: &mut LeftoverRing| {
             leftover.batches.retain(|group, _| is_here(*group));
-            leftover.batches.is_empty() || Defect::RingRemovedBeforeReplay.is_planted()
+            leftover.batches.is_empty() || Bug::RingRemovedBeforeReplay.is_planted()
         };
         let done: Vec<_> = self.ring.leftovers.lock().extract_if(.., is_done).collect();
         for leftover in done {

@@ -5,18 +5,15 @@
 
 use std::io;
 
-use storage::disk::{is_full, remove_if_there};
-use storage::planted::Defect;
+use storage::disk::{is_full, remove_if_exists};
+use storage::planted::Bug;
 use storage::ring::RingName;
 use uuid::Uuid;
 
 use super::leftovers::LeftoverRing;
-use crate::base::log;
 use crate::data_dir::{DataDirError, ListedRing, update_ring_list};
 use crate::store::context::NodeContext;
 use crate::store::dirs::LogDir;
-
-const LOG_TARGET: &str = "broker::node::ring::marker";
 
 impl NodeContext {
     /// Durably lists a ring in `weir.meta`, before its first use.
@@ -30,7 +27,7 @@ impl NodeContext {
     /// Unlists and removes a ring that is no longer needed. Housekeeping retries after an I/O error; replaying the ring
     /// meanwhile is harmless.
     pub(super) fn remove_ring(&self, dir: &LogDir, mut name: RingName) {
-        if Defect::RingRemovedBeforeUnlisted.is_planted() {
+        if Bug::RingRemovedBeforeUnlisted.is_planted() {
             dir.remove_ring_file(name);
         }
         let mut unlisted = self.unregister_ring(name.id);
@@ -43,7 +40,7 @@ impl NodeContext {
         };
         dir.ring.leftovers.lock().push(LeftoverRing::empty(name));
         if let Some(repeated) = self.rate_limit_log("removing a write-ahead ring", &error) {
-            log::warn!(%error, repeated, "cannot remove a write-ahead ring; will retry. Until then, older releases cannot open the directory");
+            tracing::warn!(%error, repeated, "cannot remove a write-ahead ring; will retry. Until then, older releases cannot open the directory");
         }
     }
 
@@ -56,8 +53,8 @@ impl NodeContext {
 impl LogDir {
     pub(super) fn remove_ring_file(&self, name: RingName) {
         let path = name.path(&self.path);
-        if let Err(error) = remove_if_there(&*self.disk, &path) {
-            log::warn!(file = %path.display(), %error, "cannot remove a write-ahead ring");
+        if let Err(error) = remove_if_exists(&*self.disk, &path) {
+            tracing::warn!(file = %path.display(), %error, "cannot remove a write-ahead ring");
         }
     }
 

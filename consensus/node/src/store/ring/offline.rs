@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use storage::disk::Disk;
-use storage::planted::Defect;
+use storage::planted::Bug;
 use storage::ring::{RingContents, RingName};
 use uuid::Uuid;
 
@@ -31,7 +31,7 @@ pub fn read_rings(
     for listed in listed_rings(disk, data_dir).map_err(io::Error::other)? {
         let first = listed.dir.is_nil().then(|| data_dir.to_owned());
         if let Some(dir) = first.or_else(|| dir_of(listed.dir))
-            && !Defect::RingIgnoredByTools.is_planted()
+            && !Bug::RingIgnoredByTools.is_planted()
         {
             let name = find_ring_file(disk, &dir, listed.id)?;
             let contents = RingContents::read(disk, &dir, name);

@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 
-use consensus::Fate;
+use consensus::CommitStatus;
 use parking_lot::Mutex;
 use storage::compression::Codec;
 use storage::disk::simulated::{CrashOptions, Fault, Keep, SimulatedDisk};
 use storage::disk::{Disk, read_file};
-use storage::planted::Defect;
+use storage::planted::Bug;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 use storage::ring::{BLOCK, MIN_BYTES, RingName};
 use uuid::Uuid;
@@ -72,12 +72,12 @@ impl Fixture {
             seed: Uuid::new_v4(),
             is_eager: true,
         });
-        node.flusher().tend_rings();
+        node.flusher().maintain_rings();
         Ok(Fixture { node, disk, clock })
     }
 
     fn run_until_idle(&self) {
-        while self.node.go_on() {}
+        while self.node.run_once() {}
     }
 
     /// Runs housekeeping, which retries operations that failed with I/O errors.
@@ -128,7 +128,7 @@ impl Fixture {
         let batch = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
         let appended = self.node.append(&partition, &batch).unwrap();
         self.run_until_idle();
-        assert_eq!(partition.fate(appended.end()), Fate::Committed);
+        assert_eq!(partition.commit_status(appended.end()), CommitStatus::Committed);
     }
 
     fn ends(&self) -> [i64; 2] {
@@ -145,7 +145,7 @@ impl Fixture {
 
     fn drain(&self) {
         self.advance_seconds(2);
-        self.node.flusher().tend_rings();
+        self.node.flusher().maintain_rings();
     }
 
     /// Nothing that was not synced survives.
@@ -172,11 +172,11 @@ fn ring_files(disk: &SimulatedDisk) -> Vec<PathBuf> {
 
 #[test]
 fn batches_only_in_the_ring_survive_power_cuts() {
-    assert_detects(Defect::RingReplayUnsynced, || {
+    assert_detects(Bug::RingReplayUnsynced, || {
         let fixture = Fixture::new();
         [0, 1, 0].into_iter().for_each(|index| fixture.produce(index, 100));
         assert_eq!(fixture.ring_writes(), 3);
-        assert!(fixture.disk.look_at_device(&SEGMENT).unwrap().is_empty());
+        assert!(fixture.disk.peek_device(&SEGMENT).unwrap().is_empty());
         let disk = fixture.cut_power();
         // The partitions get no flush that would hide a missing sync.
         let recover = |index: i32| {
@@ -196,7 +196,7 @@ fn batches_only_in_the_ring_survive_power_cuts() {
             };
             recovery.run_with(batches).unwrap().log.end().position
         };
-        let is_synced = recover(0) == disk.look_at_device(&SEGMENT).unwrap().len() as u64;
+        let is_synced = recover(0) == disk.peek_device(&SEGMENT).unwrap().len() as u64;
         let fixture = Fixture::open(disk).unwrap().after_power_cut();
         is_synced && fixture.ends() == [2, 1]
     });
@@ -229,7 +229,7 @@ fn a_partition_is_acknowledged_while_its_segment_is_being_drained() {
 
 #[test]
 fn a_failed_sync_of_a_segment_does_not_free_the_ring() {
-    assert_detects(Defect::RingFreedAfterFailedSync, || {
+    assert_detects(Bug::RingFreedAfterFailedSync, || {
         let fixture = Fixture::new();
         fixture.produce(0, 100);
         fixture.disk.set_failed_sync_keeps(Keep::Nothing);
@@ -246,7 +246,7 @@ fn a_failed_sync_of_a_segment_does_not_free_the_ring() {
 
 #[test]
 fn a_partition_that_cannot_be_opened_keeps_the_ring_of_the_last_run() {
-    assert_detects(Defect::RingRemovedBeforeReplay, || {
+    assert_detects(Bug::RingRemovedBeforeReplay, || {
         let fixture = Fixture::new();
         fixture.produce(0, 100);
         let disk = fixture.cut_power();
@@ -265,7 +265,7 @@ fn a_partition_that_cannot_be_opened_keeps_the_ring_of_the_last_run() {
 
 #[test]
 fn reopened_partition_restores_batches_from_ring_after_failed_sync() {
-    assert_detects(Defect::RingSkippedAtReopen, || {
+    assert_detects(Bug::RingSkippedAtReopen, || {
         let fixture = Fixture::new();
         fixture.produce(0, 100);
         let broken = |replica: &mut consensus::Replica| replica.with_log(|_| -> () { panic!("a broken invariant") });
@@ -274,7 +274,7 @@ fn reopened_partition_restores_batches_from_ring_after_failed_sync() {
         fixture.disk.fail_next(Fault::SyncDataError, &SEGMENT, 1);
         fixture.advance_seconds(100);
         fixture.node.housekeep();
-        while fixture.node.go_on() {}
+        while fixture.node.run_once() {}
         assert_eq!(fixture.partition(0).out_of_service(), None);
         fixture.after_power_cut().ends() == [1, 0]
     });
@@ -310,7 +310,7 @@ fn writeback_does_not_free_ring_space() {
     let dir = &fixture.node.log_dirs()[0];
     for writebacks in [0, 1] {
         *fixture.clock.0.lock() += 300;
-        fixture.node.flusher().tend_rings();
+        fixture.node.flusher().maintain_rings();
         assert_eq!(dir.ring_counters().writebacks.load(Ordering::Relaxed), writebacks);
     }
     assert!(dir.ring_usage().unwrap().0 > 22 * (64 << 10));
@@ -347,13 +347,13 @@ fn ring_locks_out_older_releases_until_clean_shutdown() {
         let while_running = format_of(&fixture.disk);
         fixture.node.stop();
         let is_gone = format_of(&fixture.disk) == "format=1" && ring_files(&fixture.disk).is_empty();
-        let is_complete = !fixture.disk.look_at_device(&SEGMENT).unwrap().is_empty();
+        let is_complete = !fixture.disk.peek_device(&SEGMENT).unwrap().is_empty();
         let fixture = fixture.after_power_cut();
         // The file whose removal was lost is removed again, and a new one is made.
         let is_restarted = fixture.ends() == [1, 0] && ring_files(&fixture.disk).len() == 1;
         while_running == "format=1001" && is_gone && is_complete && is_restarted
     };
-    assert_detects(Defect::RingFormatNotRaised, scenario);
+    assert_detects(Bug::RingFormatNotRaised, scenario);
 }
 
 /// Whether a node has all its batches after a power cut at each disk operation of `interrupted`.
@@ -382,7 +382,7 @@ fn survives_a_cut_at_each_step(prepare: impl Fn(Fixture) -> Fixture, interrupted
 
 #[test]
 fn a_power_cut_during_a_clean_shutdown_loses_nothing() {
-    assert_detects(Defect::RingRemovedBeforeUnlisted, || {
+    assert_detects(Bug::RingRemovedBeforeUnlisted, || {
         survives_a_cut_at_each_step(|fixture| fixture, |fixture| fixture.node.stop())
     });
 }
@@ -393,7 +393,7 @@ fn a_power_cut_during_the_replay_loses_nothing() {
         fixture.disk.crash(LOSE_ALL);
         fixture
     };
-    assert_detects(Defect::RingReplayUnsynced, || {
+    assert_detects(Bug::RingReplayUnsynced, || {
         survives_a_cut_at_each_step(cut_power, |fixture| drop(Fixture::open(fixture.disk.clone())))
     });
 }
@@ -423,8 +423,8 @@ fn corrupt_or_missing_ring_fails_startup_until_loss_is_accepted() {
             }
             Fixture::open(disk).is_ok_and(|fixture| fixture.ends() == [0, i64::from(!is_missing)])
         };
-        assert_detects(Defect::RingLossIgnored, scenario);
-        assert_detects(Defect::RingIgnoredByTools, scenario);
+        assert_detects(Bug::RingLossIgnored, scenario);
+        assert_detects(Bug::RingIgnoredByTools, scenario);
     }
 }
 
@@ -438,7 +438,7 @@ fn unreadable_ring_fails_startup_with_repair_advice() {
 
 #[test]
 fn repair_does_not_reuse_offsets_of_batches_in_the_ring() {
-    assert_detects(Defect::RingOffsetsReusedByRepair, || {
+    assert_detects(Bug::RingOffsetsReusedByRepair, || {
         let fixture = Fixture::new();
         fixture.produce(0, 100);
         fixture.drain();
@@ -459,7 +459,7 @@ fn repair_does_not_reuse_offsets_of_batches_in_the_ring() {
 
 #[test]
 fn unclean_metadata_recovery_keeps_all_metadata_and_ring_batches() {
-    assert_detects(Defect::RingTakesMetadata, || {
+    assert_detects(Bug::RingTakesMetadata, || {
         let fixture = strays::in_a_cluster();
         fixture.produce(0, 100);
         fixture.configure("retention.ms", "-1");

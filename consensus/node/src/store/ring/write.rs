@@ -8,12 +8,9 @@ use storage::ring::{ENTRY_HEADER_LEN, Reservation, Ring};
 
 use super::DirRing;
 use super::policy::{DRAIN_AFTER_MS, DRAIN_THRESHOLD_DIVISOR};
-use crate::base::log;
 use crate::store::dirs::LogDir;
 use crate::store::flush::FlushCounters;
 use crate::store::partition::Partition;
-
-const LOG_TARGET: &str = "broker::node::ring::write";
 
 type Entries = Vec<(Arc<Partition>, RingFlush)>;
 
@@ -72,7 +69,7 @@ impl RingWrite {
         });
         if let Err(error) = written {
             counters.failures.fetch_add(1, Ordering::Relaxed);
-            log::error!(dir = %dir.path.display(), %error, "cannot write the write-ahead ring; syncing segments directly until a restart");
+            tracing::error!(dir = %dir.path.display(), %error, "cannot write the write-ahead ring; syncing segments directly until a restart");
             self.are_durable.fill(false);
         }
     }

@@ -21,7 +21,7 @@ fn an_append_waits_for_the_sync_of_a_new_log_start_offset() {
         let waiting = scope.spawn(|| node.append_after_journal_sync(&partition, append));
         std::thread::sleep(std::time::Duration::from_millis(20));
         assert!(!waiting.is_finished());
-        node.go_on();
+        node.run_once();
         assert_eq!(waiting.join().unwrap().unwrap().end().offset, 3);
     });
     partition.expedite_writes();

@@ -136,7 +136,7 @@ impl Fixture {
             self.node.tick();
             self.node.housekeep();
             self.runtime.run_for(STEP_MS);
-            (0..8).take_while(|_| self.node.go_on()).for_each(drop);
+            (0..8).take_while(|_| self.node.run_once()).for_each(drop);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use consensus::{FOUNDER, member_of};
 use storage::leader_epochs::FIRST_RECOVERY_EPOCH;
-use storage::planted::Defect;
+use storage::planted::Bug;
 use tiered_storage::simulated::SimulatedStore;
 
 use super::*;
@@ -56,11 +56,9 @@ fn recovery_resumes_at_remote_end_and_completes_open_transactions() {
 
 #[test]
 fn detects_injected_recovery_defects() {
-    assert_detects(Defect::RemoteRecoveryKeepsPointer, || {
-        is_recovered(STREAM, &HISTORY[..2])
-    });
+    assert_detects(Bug::RemoteRecoveryKeepsPointer, || is_recovered(STREAM, &HISTORY[..2]));
     for len in [2, 5] {
-        assert_detects(Defect::RemoteRecoveryLeavesTransactions, || {
+        assert_detects(Bug::RemoteRecoveryLeavesTransactions, || {
             is_recovered(STREAM, &HISTORY[..len])
         });
     }
@@ -108,7 +106,7 @@ fn recovering_partition_rejects_writes_until_store_responds() {
     let owner = fixture.store.object("owner");
     fixture.store.set_object("owner", None);
     recover(&fixture);
-    let reason = fixture.partition().trouble().unwrap().reason;
+    let reason = fixture.partition().fault().unwrap().reason;
     assert!(
         reason.starts_with("its recovery waits for the remote store: the remote store has no `owner`"),
         "{reason}"

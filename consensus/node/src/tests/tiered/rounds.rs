@@ -9,7 +9,7 @@ fn no_round_starts_while_a_pointer_is_uncommitted() {
     let (partition, bucket) = (fixture.partition(), Bucket::new(Arc::new(fixture.store.direct())));
     let (pointer, manifests) = (partition.remote_pointer(), ready(bucket.list_manifests(GROUP)).unwrap());
     fixture.node.append(&partition, &batch(&[0; 300])).unwrap();
-    while fixture.node.go_on() {}
+    while fixture.node.run_once() {}
     // Without flush passes, the pointer is never committed.
     for _ in 0..10_000 / STEP_MS {
         fixture.node.housekeep();

@@ -9,7 +9,7 @@ use storage::disk::simulated::Fault;
 use storage::disk::{Disk, SimulatedDisk};
 use storage::journal::Journal;
 use storage::log::{LogFiles, Recovery, StopKind};
-use storage::planted::Defect;
+use storage::planted::{Bug, plant};
 use storage::record_batch::{BatchBuilder, BatchHeader};
 
 use super::node::PARTITION;
@@ -155,7 +155,7 @@ fn loss_from_failed_sync_is_remembered_after_crash_in_recovery() {
     for seed in 0..10 {
         assert!(catches_up_after_a_failed_sync(seed, true), "seed {seed}");
     }
-    Defect::plant(Some(Defect::FailedSyncCutUnmarked));
+    plant(Some(Bug::FailedSyncCutUnmarked));
     let fails = |seed| !catch_unwind(|| catches_up_after_a_failed_sync(seed, true)).unwrap_or(false);
     assert!((0..10).any(fails), "the planted bug was not detected");
 }

@@ -93,7 +93,7 @@ fn recovers_commit_of_first_change() -> bool {
 #[test]
 fn restarted_replica_knows_previous_membership_change_is_committed() {
     assert!(recovers_commit_of_first_change());
-    plant(Some(Bug::NoCommitBesideEntries));
+    plant(Some(Bug::MembershipWithoutCommit));
     assert!(!recovers_commit_of_first_change(), "the planted bug was not detected");
 }
 

@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::history::History;
 use super::ring::RetainedRing;
 use crate::{
-    Append, AppendError, BatchEnd, Durability, Fate, OpenReplica, Outbound, PeerMessage, Replica, ReplicaFlush,
+    Append, AppendError, BatchEnd, CommitStatus, Durability, OpenReplica, Outbound, PeerMessage, Replica, ReplicaFlush,
     RingFlush, Role, member_of,
 };
 
@@ -278,9 +278,9 @@ impl Node {
     }
 
     /// A batch's commit status, or `None` if the node is down.
-    pub(super) fn commit_status(&self, end: BatchEnd) -> Option<Fate> {
+    pub(super) fn commit_status(&self, end: BatchEnd) -> Option<CommitStatus> {
         let process = self.process.as_ref()?;
-        Some(end.fate(process.replica.reader()))
+        Some(end.commit_status(process.replica.reader()))
     }
 
     pub(super) fn end(&self) -> i64 {

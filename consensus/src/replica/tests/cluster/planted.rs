@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use storage::planted::{Bug, Defect, plant};
+use storage::planted::{Bug, plant};
 
 use super::{run_with_changes, run_with_isolated_leader, run_with_rings};
 
@@ -38,22 +38,22 @@ fn catches_read_without_quorum() {
     assert_caught_by(Bug::ReadWithoutMajority, 100, run_with_isolated_leader);
 }
 
-fn assert_caught_with_rings(defect: Defect) {
-    Defect::plant(Some(defect));
+fn assert_caught_with_rings(bug: Bug) {
+    plant(Some(bug));
     let seed = (0..100).find(|&seed| std::panic::catch_unwind(|| run_with_rings(seed)).is_err());
-    Defect::plant(None);
+    plant(None);
     println!(
-        "{defect:?} is caught by seed {}",
+        "{bug:?} is caught by seed {}",
         seed.expect("one of 100 seeds catches it")
     );
 }
 
 #[test]
 fn catches_ring_replay_ignoring_term() {
-    assert_caught_with_rings(Defect::RingReplayIgnoresTerm);
+    assert_caught_with_rings(Bug::RingReplayIgnoresTerm);
 }
 
 #[test]
 fn catches_ring_ignoring_journal_entries() {
-    assert_caught_with_rings(Defect::RingIgnoresJournalEntries);
+    assert_caught_with_rings(Bug::RingIgnoresJournalEntries);
 }

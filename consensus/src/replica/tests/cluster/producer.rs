@@ -8,7 +8,7 @@ use storage::record_batch::{BatchBuilder, BatchHeader};
 use super::super::random::Random;
 use super::history::History;
 use super::node::Node;
-use crate::{Append, AppendError, BatchEnd, Fate, Role};
+use crate::{Append, AppendError, BatchEnd, CommitStatus, Role};
 
 /// A batch that is in a leader's log, and not yet acknowledged.
 #[derive(Debug, Clone, Copy)]
@@ -55,12 +55,12 @@ impl Producer {
         if let Some(waiting) = self.waiting {
             let node = &nodes[waiting.node as usize - 1];
             // A former leader also acknowledges a batch that it sees committed.
-            let fate = if node.incarnation == waiting.incarnation {
+            let commit_status = if node.incarnation == waiting.incarnation {
                 node.commit_status(waiting.end)
             } else {
                 None
             };
-            if fate == Some(Fate::Committed) {
+            if commit_status == Some(CommitStatus::Committed) {
                 let (header, _) = self.batch.take().expect("one is waiting");
                 history.acknowledge(waiting.base_offset, header.crc);
                 self.sequence += header.record_count;
@@ -70,7 +70,10 @@ impl Producer {
             }
             // Occasionally retry a batch that is still in flight.
             let leads = node.role() == Role::Leader(waiting.end.epoch as u64);
-            if fate == Some(Fate::Open) && (leads || random.chance(95)) && !(self.id >= 0 && random.chance(3)) {
+            if commit_status == Some(CommitStatus::Open)
+                && (leads || random.chance(95))
+                && !(self.id >= 0 && random.chance(3))
+            {
                 return "waits";
             }
             self.waiting = None;

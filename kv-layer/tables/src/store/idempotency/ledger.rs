@@ -225,7 +225,7 @@ mod tests {
         );
         assert_eq!(ledger.lookup(&turn(1), b"other"), Ok(None));
         assert_eq!(ledger.lookup(&request.of_write("other", 1), b"k"), Ok(None));
-        assert!(ledger.lookup(&turn(1).saying(b"else"), b"k").is_err());
+        assert!(ledger.lookup(&turn(1).with_content(b"else"), b"k").is_err());
     }
 
     #[test]

@@ -65,7 +65,7 @@ impl WriteId {
     }
 
     /// Adds `content` to the digest of the request. All attempts must have the same content.
-    pub fn saying(self, content: &[u8]) -> Self {
+    pub fn with_content(self, content: &[u8]) -> Self {
         let asked = XxHash3_128::oneshot_with_seed(self.asked.into(), content) as u32;
         WriteId { asked, ..self }
     }
@@ -169,7 +169,9 @@ mod tests {
 
     #[test]
     fn header_round_trips_and_invalid_headers_are_ignored() {
-        let write_id = WriteId::new(b"order-7", 41, None).saying(b"add").of_write("counts", 3);
+        let write_id = WriteId::new(b"order-7", 41, None)
+            .with_content(b"add")
+            .of_write("counts", 3);
         let header = write_id.header().1.unwrap();
         assert_eq!(WriteId::parse(&header), Some(write_id));
         let longer = [&header[..], b"AAAA"].concat();

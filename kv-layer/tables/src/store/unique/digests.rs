@@ -2,7 +2,7 @@
 
 use model::columns::{Columns, SETTING};
 use model::{Index, Picker};
-use node::metadata::decide::says_table;
+use node::metadata::decide::is_table_config;
 use node::metadata::image::Overrides;
 use storage::record_batch::Record;
 use twox_hash::XxHash3_128;
@@ -19,7 +19,7 @@ pub struct UniqueValues {
 impl UniqueValues {
     /// Reads a topic's settings. `None` if it is not a table or has no unique index.
     pub fn of(settings: &Overrides) -> Option<Self> {
-        let indexes = Index::list(settings.get("kv.indexes").filter(|_| says_table(settings))?).ok()?;
+        let indexes = Index::list(settings.get("kv.indexes").filter(|_| is_table_config(settings))?).ok()?;
         let columns = settings.get(SETTING).and_then(|text| text.parse::<Columns>().ok());
         let indexes = with_typed_constraints(indexes, columns.as_ref());
         let unique = indexes.iter().filter(|index| index.is_unique());

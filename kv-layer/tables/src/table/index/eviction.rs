@@ -12,8 +12,6 @@ use super::IndexDefinition;
 use crate::store::{CacheHolder, CachePriority, EvictableCache, IndexKind};
 use crate::table::Table;
 
-const LOG_TARGET: &str = "tables::index::eviction";
-
 /// An index that did not fit is not built again for this long.
 const REBUILD_DELAY_MS: u64 = 60_000;
 
@@ -87,7 +85,7 @@ impl Table {
             .evicted
             .lock()
             .push((kind.clone(), self.node.clock().monotonic_ms()));
-        tracing::warn!(target: LOG_TARGET, partition = %self.partition, index = %kind,
+        tracing::warn!(partition = %self.partition, index = %kind,
             "no memory for an index, so its queries scan the table; raise weir.tables.memory.bytes");
         out_of_memory_error(kind)
     }

@@ -102,7 +102,7 @@ impl Table {
         let is_strict = self.reader.is_in_transaction() && self.partition.settings().is_strict;
         if is_strict && !(self.is_loaded() && self.tracks_all_pending() && self.has_applied_untracked()) {
             // The held keys are not known yet.
-            self.catch_up.ask();
+            self.catch_up.schedule();
             return Err(AppendError::Held);
         }
         if !is_strict && !is_transactional {

@@ -18,8 +18,6 @@ use crate::store::{OpenTransactions, SHARDS, unavailable};
 use file::{KeyList, KeyListFingerprint};
 use write::KeyListWriter;
 
-const LOG_TARGET: &str = "tables::lists";
-
 /// In a full save, the active segment gets a key list only if at least this many of its bytes are unlisted. With fewer,
 /// reading the segment at startup is just as fast.
 const MIN_UNLISTED_BYTES: u64 = if cfg!(test) { 1 } else { 4 << 20 };
@@ -78,7 +76,7 @@ impl Table {
             let list = list.filter(|list| {
                 let aborted = || {
                     self.reader
-                        .aborted_among(&segments, segment.base_offset(), end_of(list))
+                        .aborted_in_range(&segments, segment.base_offset(), end_of(list))
                 };
                 list.covered.next_offset <= limit
                     && aborted().is_ok_and(|aborted| list.identity == KeyListFingerprint::of(self, &aborted))
@@ -145,7 +143,7 @@ impl Table {
             self.transactions.release(OpenTransactions::clear_deferred);
             self.set_applied(end);
         } else {
-            tracing::warn!(target: LOG_TARGET, partition = %self.partition, "a key list is corrupt; reading the log instead");
+            tracing::warn!(partition = %self.partition, "a key list is corrupt; reading the log instead");
             // Have the lists rewritten.
             self.key_lists.lock().listed.clear();
         }
@@ -171,7 +169,9 @@ impl Table {
                     return false;
                 };
                 lists.set_listed_bytes(&segment, end);
-                let aborted = self.reader.aborted_among(&segments, segment.base_offset(), end_offset);
+                let aborted = self
+                    .reader
+                    .aborted_in_range(&segments, segment.base_offset(), end_offset);
                 let started = aborted
                     .map_err(unavailable)
                     .and_then(|aborted| KeyListWriter::begin(self.reader.files(), &segment, end, aborted));
@@ -193,7 +193,7 @@ impl Table {
     }
 
     fn log_list_error(&self, error: &model::Error) {
-        tracing::debug!(target: LOG_TARGET, partition = %self.partition, %error, "cannot write a key list; the next start reads the segment");
+        tracing::debug!(partition = %self.partition, %error, "cannot write a key list; the next start reads the segment");
     }
 
     /// The next segment that needs a key list, with its end position and offset. Also removes orphaned lists.

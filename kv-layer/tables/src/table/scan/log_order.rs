@@ -269,7 +269,7 @@ impl LogOrderReader {
         let offset = self.next_offset.max(self.segments[0].segment.base_offset());
         table
             .reader
-            .doubt(self.segments[0].segment.base_offset(), &reason.to_string());
+            .report_suspect(self.segments[0].segment.base_offset(), &reason.to_string());
         unavailable(format!("{}{CORRUPT} at offset {offset}: {reason}", table.partition))
     }
 }

@@ -58,7 +58,7 @@ pub(super) struct SimNetwork {
 }
 
 impl Network for SimNetwork {
-    fn ask(&self, node: i32, request: Bytes) -> Task<Result<Bytes, RpcError>> {
+    fn request(&self, node: i32, request: Bytes) -> Task<Result<Bytes, RpcError>> {
         let (sender, receiver) = oneshot::channel();
         self.requests.lock().push((node, request, sender));
         Box::pin(async move { receiver.await.unwrap_or(Err(RpcError::NotAnswered)) })
@@ -122,7 +122,7 @@ impl Member {
         });
         // Like a broker, catch up with the metadata before serving.
         process.spawn(async move {
-            while tables.know_newest().await.is_err() {
+            while tables.await_latest_metadata().await.is_err() {
                 network.pause(20).await;
             }
             tables.join(network);

@@ -204,7 +204,8 @@ impl World {
                 } else {
                     group(table)
                 };
-                self.processes().for_each(|it| it.node.ask_hand_over(group, id));
+                self.processes()
+                    .for_each(|it| it.node.request_leader_transfer(group, id));
                 format!("is to lead {group:?}")
             }
             25..30 => {
@@ -269,7 +270,7 @@ impl World {
             }
             process.poll();
             if self.random.random_bool(0.8) {
-                process.node.go_on();
+                process.node.run_once();
                 process.poll();
             }
         }
@@ -322,7 +323,7 @@ impl World {
                 }
             }
             (Message::Frames(_), _) => {}
-            (Message::Request(_, reply), None) => _ = reply.send(Err(RpcError::NotAsked)),
+            (Message::Request(_, reply), None) => _ = reply.send(Err(RpcError::NotDelivered)),
             (Message::Request(_, reply) | Message::Response(_, reply), _) if is_lost || !is_reached => {
                 _ = reply.send(Err(RpcError::NotAnswered));
             }

@@ -113,7 +113,7 @@ impl World {
                 40..50 => self.produce(&env),
                 50..65 => self.acknowledge_one(&env),
                 65..85 => self.check_get(&env),
-                85..88 => drop(env.node.go_on()),
+                85..88 => drop(env.node.run_once()),
                 88 => self.check_get_many(&env),
                 89 => self.save_some_files(&env),
                 90..93 => self.clean(&env),
@@ -220,7 +220,7 @@ impl World {
                 steps += 1;
                 // The table may learn of replaced segments immediately or later.
                 if self.random.random_bool(0.3) {
-                    env.node.go_on();
+                    env.node.run_once();
                 }
             }
         }

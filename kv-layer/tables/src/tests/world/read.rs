@@ -66,7 +66,7 @@ impl World {
     pub(super) fn maybe_write(&mut self, env: &TestEnv) {
         if self.random.random_bool(0.3) {
             self.write(env);
-            env.node.go_on();
+            env.node.run_once();
         }
     }
 

@@ -49,7 +49,7 @@ impl CommandBatch {
             return Box::pin(self.commit_multi_partition()).await;
         }
         let table = self.table(self.partition.unwrap_or_default())?.clone();
-        if Bug::TurnRestsOnNothing.is_planted() {
+        if Bug::BatchReadsUnchecked.is_planted() {
             self.read_set.clear();
         }
         let reads = self.read_set.len();

@@ -47,7 +47,7 @@ impl Topic {
         };
         let cannot_tell = |partition: &Partition, next: i64| {
             let reader = partition.reader();
-            let may_lag = partition.has_company() && next > reader.high_watermark().offset;
+            let may_lag = partition.may_be_replicated() && next > reader.high_watermark().offset;
             may_lag || (1..=reader.start_offset()).contains(&next)
         };
         let partitions = local.iter().map(|partition| &**partition);

@@ -15,8 +15,6 @@ use crate::table::Table;
 use crate::transaction::part::find_txn_ids;
 use crate::transaction::{Decision, DecisionPart, InFlight, LocalCoordinator};
 
-const LOG_TARGET: &str = "tables::across::recover";
-
 /// Looks up partitions and their tables.
 pub(crate) trait FindTable {
     /// The partition, if it is open.
@@ -80,7 +78,7 @@ impl LocalCoordinator {
                 Ok(row) => decisions.extend(row.and_then(|row| Some((id, Decision::decode(row.value)?)))),
                 // The transaction's partitions must stay closed, because they lack its rows.
                 Err(error) => {
-                    tracing::debug!(target: LOG_TARGET, %error, "cannot read a transaction's commit record; will retry");
+                    tracing::debug!(%error, "cannot read a transaction's commit record; will retry");
                     let open = self.txns.lock();
                     for part in open.commits.get(&id).into_iter().flatten() {
                         partitions.remove(&part.id);
@@ -98,7 +96,7 @@ impl LocalCoordinator {
                 Err(error) => Err(error),
             };
             if let Err(error) = written {
-                tracing::debug!(target: LOG_TARGET, %error, "cannot write the rows of committed transactions; will retry");
+                tracing::debug!(%error, "cannot write the rows of committed transactions; will retry");
             }
         }
     }

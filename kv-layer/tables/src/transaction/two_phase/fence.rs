@@ -12,8 +12,6 @@ use crate::runtime::Task;
 use crate::table::{Cluster, DECISION_LOG_PARTITION, Participant, Term};
 use crate::transaction::part::find_txn_ids;
 
-const LOG_TARGET: &str = "tables::spread::fence";
-
 const RETRY_BACKOFF_MS: u64 = 500;
 
 impl Cluster {
@@ -24,8 +22,8 @@ impl Cluster {
                 let fenced = self.retry(|| self.try_to_fence(&participant, term)).await;
                 participant.finish_fence(term, fenced.as_ref().err());
                 let Err(error) = fenced else { return };
-                if let Some(repeated) = self.node.may_say("a table's fence", &error) {
-                    tracing::warn!(target: LOG_TARGET, partition = %participant.partition, %error, repeated, "table is unavailable until its pending transactions are recovered");
+                if let Some(repeated) = self.node.allow_log("a table's fence", &error) {
+                    tracing::warn!(partition = %participant.partition, %error, repeated, "table is unavailable until its pending transactions are recovered");
                 }
                 self.network.pause(RETRY_BACKOFF_MS).await;
             }

@@ -12,8 +12,6 @@ use crate::runtime::yield_now;
 use crate::store::{Constraint, UniqueState, key_text};
 use crate::table::{Table, catch_all_range, value_range};
 
-const LOG_TARGET: &str = "tables::unique::establish";
-
 /// The maximum number of duplicates in an error message.
 pub(super) const MAX_REPORTED_DUPLICATES: usize = 5;
 /// The delay before a build is retried after an error.
@@ -148,7 +146,7 @@ impl Table {
                 Err(Error::Elsewhere(_)) => {}
                 Err(error) => {
                     build.not_before = self.node.clock().monotonic_ms() + RETRY_MS;
-                    tracing::warn!(target: LOG_TARGET, partition = %self.partition, index = %constraint.name, %error, "cannot build a unique index; will retry");
+                    tracing::warn!(partition = %self.partition, index = %constraint.name, %error, "cannot build a unique index; will retry");
                     let writes_wait = constraint.state.borrow().blocks_writes();
                     let problem = Some(error.to_string().into());
                     constraint
@@ -208,7 +206,7 @@ impl Table {
 
     /// Omits the rows, because those who read the log may lack the Read permission.
     pub(super) fn log_duplicates(&self, constraint: &Constraint) {
-        tracing::warn!(target: LOG_TARGET, topic = %self.partition.topic, index = %constraint.name, "unique index failed: rows have the same value");
+        tracing::warn!(topic = %self.partition.topic, index = %constraint.name, "unique index failed: rows have the same value");
     }
 
     /// On the leader of partition 0: waits for the build of an index, and describes its duplicates, if any.

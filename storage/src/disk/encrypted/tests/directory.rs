@@ -33,7 +33,7 @@ fn open(disk: &SimulatedDisk, masters: &[MasterKey], entropy: &Entropy) -> Resul
 
 /// A directory encrypted with master key 0.
 fn encrypted_dir(seed: u64) -> (SimulatedDisk, Entropy) {
-    let (disk, entropy) = (new_disk(seed), Entropy::of_a_seed(seed));
+    let (disk, entropy) = (new_disk(seed), Entropy::from_seed(seed));
     disk.remove_dir_all("/data/journal".as_ref()).unwrap();
     open(&disk, &keys([0]), &entropy).unwrap();
     (disk, entropy)
@@ -156,14 +156,14 @@ fn convert(
 }
 
 fn is_marked(disk: &SimulatedDisk) -> bool {
-    disk.look_at_cached(&Path::new(DIR).join(META)).unwrap() == [1]
+    disk.peek_cached(&Path::new(DIR).join(META)).unwrap() == [1]
 }
 
 /// Any node that can start, whether it has the keys or is an older release that checks only the mark, must read all
 /// files intact.
 pub(super) fn convert_with_crashes(seed: u64) {
     let mut random = StdRng::seed_from_u64(seed);
-    let (disk, entropy) = (new_disk(seed), Entropy::of_a_seed(seed));
+    let (disk, entropy) = (new_disk(seed), Entropy::from_seed(seed));
     let contents = FILES.map(|_| b"secret".repeat(random.random_range(0..200)));
     for (path, content) in FILES.iter().zip(&contents) {
         replace_file(&disk, path.as_ref(), content).unwrap();
@@ -197,9 +197,9 @@ pub(super) fn convert_with_crashes(seed: u64) {
 
 fn check_all_under_newest_key(inner: &SimulatedDisk, disk: &EncryptedDisk) {
     for dir in [DIR, "/data/journal", "/data/t-0"].map(Path::new) {
-        let names = inner.look_at_names(dir).unwrap();
+        let names = inner.peek_names(dir).unwrap();
         for name in names.iter().filter(|name| is_encrypted_name(name)) {
-            let stored = inner.look_at_cached(&dir.join(name)).unwrap();
+            let stored = inner.peek_cached(&dir.join(name)).unwrap();
             let key = header::Header::decode(&stored).map(|header| header.key);
             assert!(
                 stored.is_empty() || key == Some(disk.keys.keyring.newest_key_id()),

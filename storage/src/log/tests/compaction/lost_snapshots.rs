@@ -30,7 +30,7 @@ fn an_unreadable_segment_fails_recovery_until_the_disk_recovers() {
             .cleaned_bases()
             .into_iter()
             .map(|base| world.scenario.path(base, LOG));
-        for path in paths.filter(|path| !disk.look_at_cached(path).unwrap().is_empty()) {
+        for path in paths.filter(|path| !disk.peek_cached(path).unwrap().is_empty()) {
             disk.fail_next(Fault::ReadError, &path, 100);
             let error = open(&disk, &world.scenario.config, 0).err().expect("recovery fails");
             assert!(error.contains(path.to_str().unwrap()), "seed {seed}: {error}");
@@ -64,10 +64,10 @@ fn a_corrupt_segment_quarantines_the_log_until_it_is_repaired() {
 fn catches_producer_replay_skipping_faulty_segment() {
     use std::panic::catch_unwind;
 
-    use crate::planted::Defect;
+    use crate::planted::{Bug, plant};
 
-    Defect::plant(Some(Defect::ProducerReplaySkipsSegment));
+    plant(Some(Bug::ProducerReplaySkipsSegment));
     assert!(catch_unwind(an_unreadable_segment_fails_recovery_until_the_disk_recovers).is_err());
     assert!(catch_unwind(a_corrupt_segment_quarantines_the_log_until_it_is_repaired).is_err());
-    Defect::plant(None);
+    plant(None);
 }

@@ -11,7 +11,7 @@ use super::world::{Round, World};
 /// The contents of all index files, by name.
 fn indexes(world: &World) -> BTreeMap<String, Vec<u8>> {
     let names = [INDEX, TIME_INDEX].into_iter().flat_map(|it| world.scenario.names(it));
-    let content = |name: &String| world.scenario.disk.look_at_cached(&dir().join(name)).expect("there");
+    let content = |name: &String| world.scenario.disk.peek_cached(&dir().join(name)).expect("there");
     names.map(|name| (name.clone(), content(&name))).collect()
 }
 
@@ -124,10 +124,10 @@ fn repeated_replacements_use_distinct_deleted_file_names() {
     for round in 1..5 {
         world.append_many(60);
         let old = world.scenario.log.reader().segments()[0].clone();
-        let content = |name: &String| world.scenario.disk.look_at_cached(&dir().join(name)).expect("there");
+        let content = |name: &String| world.scenario.disk.peek_cached(&dir().join(name)).expect("there");
         let first = content(&format!("{:020}.{LOG}", old.base_offset()));
         assert_eq!(world.clean(None), Round::Done);
-        let content = |name: &String| world.scenario.disk.look_at_cached(&dir().join(name)).expect("there");
+        let content = |name: &String| world.scenario.disk.peek_cached(&dir().join(name)).expect("there");
         let now: BTreeMap<_, _> = world
             .scenario
             .names(DELETED)

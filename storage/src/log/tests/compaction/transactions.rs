@@ -82,7 +82,10 @@ fn markers_and_txn_index_entries_expire_after_their_records() {
     }
     assert_eq!(left(&world, &markers), 0);
     let reader = world.scenario.log.reader();
-    assert_eq!(reader.aborted_among(&reader.segments(), 0, 40).expect("readable"), []);
+    assert_eq!(
+        reader.aborted_in_range(&reader.segments(), 0, 40).expect("readable"),
+        []
+    );
     assert!(!world.scenario.names(TXN_INDEX).is_empty(), "later ones are there");
     world.restart_cleanly();
     world.check_files();
@@ -97,7 +100,7 @@ fn reader_of_replaced_segments_finds_their_aborts_without_a_warning() {
     world.restart_cleanly();
     let reader = world.scenario.log.reader().clone();
     let old = reader.segments();
-    let expected = reader.aborted_among(&old, 0, 40).expect("readable").len();
+    let expected = reader.aborted_in_range(&old, 0, 40).expect("readable").len();
     assert!(expected > 0);
     // An entry survives its first compaction.
     for _ in 0..6 {
@@ -108,8 +111,8 @@ fn reader_of_replaced_segments_finds_their_aborts_without_a_warning() {
     for segment in old.iter().chain(old.iter()) {
         segment.aborts.unload_entries_if_idle();
     }
-    let read = || assert_eq!(reader.aborted_among(&old, 0, 40).expect("readable").len(), expected);
-    let levels = logged_levels("storage::log::aborted", read);
+    let read = || assert_eq!(reader.aborted_in_range(&old, 0, 40).expect("readable").len(), expected);
+    let levels = logged_levels("storage::log::read_committed", read);
     assert!(
         !levels.is_empty() && !levels.contains(&tracing::Level::WARN),
         "{levels:?}"

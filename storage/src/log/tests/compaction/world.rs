@@ -290,7 +290,7 @@ impl World {
                     break Round::Done;
                 }
                 Err(CleanError::Damaged(..)) => break Round::Corrupt,
-                Err(CleanError::NamesInDoubt(_)) => break Round::NeedsRestart,
+                Err(CleanError::DirectoryUnsynced(_)) => break Round::NeedsRestart,
                 Err(_) => break Round::Failed,
             }
         };
@@ -307,7 +307,7 @@ impl World {
         let disk = &self.scenario.disk;
         for name in self.scenario.names(&format!("{LOG}.{CLEANED}")) {
             let path = dir().join(name);
-            let (cached, device) = (disk.look_at_cached(&path), disk.look_at_device(&path));
+            let (cached, device) = (disk.peek_cached(&path), disk.peek_device(&path));
             *max = (*max).max(cached.expect("there").len() - device.expect("there").len());
         }
     }

@@ -87,18 +87,21 @@ fn lost_txn_index_is_a_warning() {
     scenario.disk.remove_file(&scenario.path(2, TXN_INDEX)).unwrap();
     scenario.restart();
     let read = || assert_eq!(consume(scenario.log.reader(), 0, 1), Ok(vec![1, 5]));
-    assert_eq!(logged_levels("storage::log::aborted", read), [tracing::Level::WARN]);
+    assert_eq!(
+        logged_levels("storage::log::read_committed", read),
+        [tracing::Level::WARN]
+    );
 }
 
 #[test]
 fn read_that_outlives_its_replica_is_complete_and_no_warning() {
-    for target in ["storage::log::segment", "storage::log::aborted"] {
+    for target in ["storage::log::segment", "storage::log::read_committed"] {
         for is_path_reused in [false, true] {
             let mut scenario = stopped_log();
             scenario.restart();
             let (disk, reader) = (&scenario.disk, scenario.log.reader());
             let dir = &reader.files().dir;
-            reader.files().let_go();
+            reader.files().release_directory();
             disk.remove_dir_all(dir).unwrap();
             if is_path_reused {
                 disk.create_dir_all(dir).unwrap();
@@ -109,7 +112,7 @@ fn read_that_outlives_its_replica_is_complete_and_no_warning() {
                 assert_eq!(consume(reader, 0, 1), Ok(vec![1, 5]));
             });
             assert!(!levels.contains(&tracing::Level::WARN), "{target}: {levels:?}");
-            let names = disk.look_at_names(dir).unwrap_or_default();
+            let names = disk.peek_names(dir).unwrap_or_default();
             assert_eq!(names.len(), usize::from(is_path_reused), "{names:?}");
         }
     }
@@ -122,7 +125,7 @@ fn snapshot_that_is_not_written_yet_is_no_warning() {
     let end = scenario.log.reader().end_offset();
     scenario.disk.remove_file(&scenario.path(end, SNAPSHOT)).unwrap();
     let read = || assert!(scenario.log.producers_below(end).unwrap().1 < end);
-    assert!(logged_levels("storage::log::replay", read).is_empty());
+    assert!(logged_levels("storage::log::producer_replay", read).is_empty());
 }
 
 #[test]
@@ -187,7 +190,7 @@ fn aborted_records_stay_hidden_in_quarantined_log() {
     let recovered = open(&scenario.disk, &scenario.config, 0).unwrap().recovered;
     let reader = recovered.log.reader();
     assert_eq!(reader.watermarks().stable.offset, 5);
-    assert_eq!(reader.aborted_among(&reader.segments(), 0, 5).unwrap(), [ABORTED]);
+    assert_eq!(reader.aborted_in_range(&reader.segments(), 0, 5).unwrap(), [ABORTED]);
 }
 
 #[test]

@@ -53,7 +53,7 @@ impl Handler<'_> {
         }
         manager::with_sessions(&broker, &member, |sessions| match opens {
             true => sessions.open(&member, request.connection.clone()),
-            false => sessions.go_on(&member, request.epoch),
+            false => sessions.advance(&member, request.epoch),
         })?;
         let save = self.acknowledge(&request);
         if request.epoch == CLOSE {

@@ -90,7 +90,7 @@ impl Worker {
             member: self.member.clone(),
             max_records: stage.between(1, 12) as i64,
             is_exact: stage.percent(40),
-            lot_size: stage.between(1, 8) as i64,
+            batch_size: stage.between(1, 8) as i64,
         };
         let request = Request {
             member: self.member.clone(),

@@ -21,8 +21,6 @@ use crate::group::runtime::Now;
 use crate::group::shard::Shard;
 pub(super) use syntax::SyntaxError;
 
-const LOG_TARGET: &str = "broker::group::consumer::regex";
-
 /// Minimum time between a group's lookups, so that a burst of new topics causes one assignment. Also a constant in
 /// Kafka.
 const MIN_LOOKUP_INTERVAL_MS: u64 = 10_000;
@@ -44,7 +42,7 @@ pub struct Lookup {
     wall_ms: i64,
 }
 
-/// The result of a [`Lookup`], to pass to [`Shard::looked_up`].
+/// The result of a [`Lookup`], to pass to [`Shard::apply_lookup`].
 #[derive(Debug)]
 pub struct LookupResult {
     group: Arc<str>,
@@ -54,11 +52,11 @@ pub struct LookupResult {
 impl Lookup {
     /// Matches the regular expressions against all topic names.
     pub fn run(self) -> LookupResult {
-        self.run_among(|_| true)
+        self.run_on_visible(|_| true)
     }
 
     /// Like [`Lookup::run`], but only topics that pass `is_visible` can match.
-    pub fn run_among(self, is_visible: impl Fn(&str) -> bool) -> LookupResult {
+    pub fn run_on_visible(self, is_visible: impl Fn(&str) -> bool) -> LookupResult {
         let resolve = |regex: &Arc<str>| {
             let names = self.image.topics().map(|topic| &topic.name);
             let mut topics: Vec<Arc<str>> = match compile(regex) {
@@ -67,7 +65,7 @@ impl Lookup {
                     .cloned()
                     .collect(),
                 Err(error) => {
-                    tracing::warn!(target: LOG_TARGET, group = &*self.group, %error, "cannot compile a subscription's regular expression; it matches no topics");
+                    tracing::warn!(group = &*self.group, %error, "cannot compile a subscription's regular expression; it matches no topics");
                     Vec::new()
                 }
             };
@@ -87,7 +85,7 @@ impl Lookup {
 }
 
 impl Shard {
-    /// Returns the group's regex lookup, if one is due. The caller must pass its result to [`Shard::looked_up`].
+    /// Returns the group's regex lookup, if one is due. The caller must pass its result to [`Shard::apply_lookup`].
     pub fn take_lookup(&mut self, group_id: &str, now: Now) -> Option<Lookup> {
         let Kind::Consumer(group) = &mut self.groups.get_mut(group_id)?.kind else {
             return None;
@@ -120,7 +118,7 @@ impl Shard {
     }
 
     /// Applies the result of a regex lookup, and bumps the group epoch if the subscribed topics changed.
-    pub fn looked_up(&mut self, result: LookupResult, now: Now) {
+    pub fn apply_lookup(&mut self, result: LookupResult, now: Now) {
         let runtime = &mut self.runtime;
         runtime.now = now;
         let Some(group) = self.groups.get_mut(&result.group) else {

@@ -172,9 +172,7 @@ fn requests_topology_description_from_one_member_until_stored() {
         let request = join_request(member, member);
         rig.send(&request);
         let checked = CheckedStreamsHeartbeat::new(&request, CLIENT).unwrap();
-        rig.harness
-            .shard
-            .asks_for_topology_description(&checked, rig.harness.now)
+        rig.harness.shard.needs_topology_description(&checked, rig.harness.now)
     };
     assert!(is_asked(&mut rig, "a") && !is_asked(&mut rig, "b"));
     rig.harness.advance(30_000);

@@ -10,7 +10,7 @@ fn member(number: usize) -> Member {
 }
 
 /// Uses one member and one share-partition while the shards of others are locked. With a broker-wide lock this would deadlock.
-pub fn use_beside_locked_shards(broker: &Arc<impl Broker>, topic_id: Uuid) {
+pub fn use_while_shards_locked(broker: &Arc<impl Broker>, topic_id: Uuid) {
     let manager = broker.share_partitions();
     let key = |number: usize| Key {
         group: number.to_string().into(),

@@ -4,13 +4,10 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::base::log;
 use crate::metadata::Decision;
 use crate::metadata::rebalance::{self, DiskUsage, Executor, Facts, Job, Liveness, Preview, Settings, UsageSource};
 use crate::node::Node;
 use crate::store::dirs::LogDir;
-
-const LOG_TARGET: &str = "broker::node::rebalance";
 
 #[derive(Debug, Default)]
 pub(super) struct Rebalancing {
@@ -49,12 +46,12 @@ impl Node {
                 log_job_change(before, stored);
                 transfers
                     .into_iter()
-                    .for_each(|(group, to)| self.ask_hand_over(group, to));
+                    .for_each(|(group, to)| self.request_leader_transfer(group, to));
             }
             Err(error) => {
                 *slot = None;
-                if let Some(repeated) = self.may_say("rebalancing", &error) {
-                    log::warn!(%error, repeated, "cannot record a step of the rebalance; will plan again");
+                if let Some(repeated) = self.allow_log("rebalancing", &error) {
+                    tracing::warn!(%error, repeated, "cannot record a step of the rebalance; will plan again");
                 }
             }
         }
@@ -108,8 +105,8 @@ impl Node {
 /// Logs that the controller has started a job by itself, or has ended one.
 fn log_job_change(running: Option<Job>, stored: Option<Job>) {
     match (running, stored) {
-        (None, Some(job)) if job.is_running() => log::info!(id = job.id, "starting an automatic rebalance"),
-        (Some(_), Some(job)) if !job.is_running() => log::info!(
+        (None, Some(job)) if job.is_running() => tracing::info!(id = job.id, "starting an automatic rebalance"),
+        (Some(_), Some(job)) if !job.is_running() => tracing::info!(
             id = job.id,
             state = ?job.state,
             replicas = job.moved.replicas,

@@ -168,7 +168,7 @@ impl Simulation {
     }
 
     fn check(&self, node: &Node) -> Result<(), String> {
-        if let Some((partition, reason)) = node.troubled().first() {
+        if let Some((partition, reason)) = node.faults().first() {
             return Err(format!("{partition}: {reason}"));
         }
         for (topic, acknowledged) in TOPICS.iter().zip(&self.acknowledged) {

@@ -11,7 +11,7 @@ use crate::data_dir::roster::Roster;
 use crate::fixture::TestNode;
 use crate::metadata::image::{CORDONED, ResourceType};
 use crate::node::dirs::moves::MoveError;
-use crate::store::dirs::FurtherDirs;
+use crate::store::dirs::SecondaryDirs;
 use crate::{FaultKind, Node, Partition, SystemClock, check_first, read_meta};
 
 /// The disks of a stopped node. Directory N holds partition `t-N` with one record.
@@ -38,7 +38,7 @@ fn records(node: &Node) -> [usize; 3] {
 }
 
 fn offline_reasons(node: &Node) -> Vec<&str> {
-    node.log_dirs().iter().filter_map(|dir| dir.why_offline()).collect()
+    node.log_dirs().iter().filter_map(|dir| dir.offline_reason()).collect()
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn missing_directory_goes_offline_without_data_loss() {
             "{why}"
         );
         assert_eq!(records(&node), [1, 0, 1]);
-        assert_eq!(partition_at(&node, 1).trouble().unwrap().kind, FaultKind::Failed);
+        assert_eq!(partition_at(&node, 1).fault().unwrap().kind, FaultKind::Failed);
         assert_eq!(write(&node, &partition_at(&node, 1), "key", "refused"), None);
         node.stop();
         assert!(empty.list(Path::new(PATHS[1])).is_err());
@@ -166,7 +166,7 @@ fn replacing_a_disk_marks_its_partitions_corrupt_and_rejects_the_old_disk() {
     drop(node);
     let node = start_with(&disks[0], &[(PATHS[1], &disks[0]), (PATHS[2], &disks[2])]).unwrap();
     assert_eq!((records(&node), offline_reasons(&node).len()), ([1, 0, 1], 0));
-    assert_eq!(partition_at(&node, 1).trouble().unwrap().kind, FaultKind::Damaged);
+    assert_eq!(partition_at(&node, 1).fault().unwrap().kind, FaultKind::Damaged);
 }
 
 #[test]
@@ -198,9 +198,9 @@ fn a_directory_with_only_its_reserve_left_gets_no_partitions() {
     let (disks, reserve) = (disks(1), 1 << 20);
     disks[0].set_capacity(Some(2 * reserve));
     disks[1].set_capacity(Some(reserve));
-    let further = FurtherDirs {
+    let further = SecondaryDirs {
         dirs: vec![(PATHS[1].into(), Arc::new(disks[1].clone()) as Arc<dyn Disk>)],
-        ..FurtherDirs::default()
+        ..SecondaryDirs::default()
     };
     let opening = TestNode::open_options(&disks[0], reserve, Arc::new(SystemClock::default()));
     let node = opening.run_with(further).unwrap();

@@ -9,7 +9,7 @@ mod stalled_locks;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use consensus::{Append, Fate};
+use consensus::{Append, CommitStatus};
 use storage::compression::Codec;
 use storage::disk::{Disk, SimulatedDisk};
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
@@ -20,7 +20,7 @@ use crate::fixture::{NODE_ID, TestNode};
 use crate::metadata::Decision;
 use crate::metadata::image::{Partition as Assignment, ResourceType};
 use crate::metadata::record::{ConfigRecord, Record, TopicRecord};
-use crate::store::dirs::FurtherDirs;
+use crate::store::dirs::SecondaryDirs;
 use crate::{Node, Partition, StartError, SystemClock};
 
 const PATHS: [&str; 3] = ["/data", "/b", "/c"];
@@ -37,7 +37,7 @@ fn start(disks: &[SimulatedDisk; 3]) -> Result<Arc<Node>, StartError> {
 
 fn start_with(first: &SimulatedDisk, further: &[(&str, &SimulatedDisk)]) -> Result<Arc<Node>, StartError> {
     let dir = |(path, disk): &(&str, &SimulatedDisk)| (path.into(), Arc::new((*disk).clone()) as Arc<dyn Disk>);
-    let node = TestNode::open_options(first, 0, Arc::new(SystemClock::default())).run_with(FurtherDirs {
+    let node = TestNode::open_options(first, 0, Arc::new(SystemClock::default())).run_with(SecondaryDirs {
         dirs: further.iter().map(dir).collect(),
         cordoned: Vec::new(),
         timeout_ms: 30_000,
@@ -47,7 +47,7 @@ fn start_with(first: &SimulatedDisk, further: &[(&str, &SimulatedDisk)]) -> Resu
 }
 
 fn run_until_idle(node: &Node) {
-    (0..MAX_PASSES).take_while(|_| node.go_on()).for_each(drop);
+    (0..MAX_PASSES).take_while(|_| node.run_once()).for_each(drop);
 }
 
 fn commit_metadata(node: &Node, records: Vec<Record>) {
@@ -87,7 +87,8 @@ fn write(node: &Node, partition: &Arc<Partition>, key: &str, value: &str) -> Opt
     };
     run_until_idle(node);
     let end = append.end();
-    (partition.fate(end) == Fate::Committed).then(|| (end.offset - 1, batch.bytes[CRC_POSITION..].to_vec()))
+    (partition.commit_status(end) == CommitStatus::Committed)
+        .then(|| (end.offset - 1, batch.bytes[CRC_POSITION..].to_vec()))
 }
 
 /// The position of the CRC in a batch.

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use storage::disk::read_file;
 use storage::disk::simulated::{CrashOptions, Keep};
-use storage::planted::Defect;
+use storage::planted::Bug;
 
 use super::*;
 use crate::RingSettings;
@@ -21,7 +21,7 @@ fn ring_replay_after_moves_does_not_duplicate_batches() {
             seed: Uuid::from_u128(1 << 64),
             is_eager: true,
         });
-        node.flusher().tend_rings();
+        node.flusher().maintain_rings();
         let partition = |node: &Node| node.topics().partition("t", 0).unwrap();
         let mut written = BTreeMap::new();
         for &dir_index in dirs {
@@ -44,5 +44,5 @@ fn ring_replay_after_moves_does_not_duplicate_batches() {
         read(&partition) == written && partition.reader().size() == size as u64 && !has_ring
     };
     assert!(after_moves(&[1, 2]));
-    assert_detects(Defect::RingReplayIgnoresLogEnd, || after_moves(&[1, 2, 1]));
+    assert_detects(Bug::RingReplayIgnoresLogEnd, || after_moves(&[1, 2, 1]));
 }

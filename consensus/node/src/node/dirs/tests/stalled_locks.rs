@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use consensus::{AppendError, BatchEnd, Fate};
+use consensus::{AppendError, BatchEnd, CommitStatus};
 use storage::compression::Codec;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
@@ -26,7 +26,7 @@ fn batch() -> ProducedBatch {
 
 fn await_commit(partition: &Partition, end: BatchEnd, meanwhile: impl Fn()) {
     let begun = Instant::now();
-    while partition.fate(end) != Fate::Committed {
+    while partition.commit_status(end) != CommitStatus::Committed {
         assert!(begun.elapsed() < Duration::from_secs(60), "{partition} is not flushed");
         meanwhile();
         std::thread::sleep(Duration::from_millis(5));
@@ -48,14 +48,14 @@ fn stuck_lock_blocks_no_caller_and_its_directory_rejects_appends() {
     watch(3);
     assert!(hung.dir().is_blocked() && !healthy.dir().is_blocked());
     assert!(matches!(node.append(&hung, &batch()), Err(AppendError::Log(_))));
-    assert_eq!(hung.trouble().map(|it| it.kind), Some(FaultKind::Unavailable));
+    assert_eq!(hung.fault().map(|it| it.kind), Some(FaultKind::Unavailable));
     assert!(hung.out_of_service().is_none() && !hung.is_writable());
     assert!(hung.writable().try_recv().is_err());
     assert!(write(&node, &healthy, "key", "value").is_some());
 
     drop(held);
     watch(1);
-    assert!(hung.trouble().is_none() && write(&node, &hung, "key", "value").is_some());
+    assert!(hung.fault().is_none() && write(&node, &hung, "key", "value").is_some());
 }
 
 #[test]
@@ -84,5 +84,5 @@ fn flush_pass_notifies_partition_with_stalled_lock_last() {
         scope.spawn(|| node.flusher.end(pass));
         await_commit(&other, ends[1], || ());
     });
-    assert_eq!(stalled.fate(ends[0]), Fate::Committed);
+    assert_eq!(stalled.commit_status(ends[0]), CommitStatus::Committed);
 }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicI32, AtomicUsize, Ordering::Relaxed};
 
 use consensus::{BatchEnd, node_of};
 use parking_lot::Mutex;
-use storage::planted::Defect;
+use storage::planted::Bug;
 
 use crate::metadata::image::Image;
 use crate::store::partition::Partition;
@@ -81,7 +81,7 @@ impl Partition {
     /// `min.insync.replicas`.
     pub(super) fn is_on_listed_replicas(&self, end: BatchEnd) -> Option<bool> {
         let uncounted = self.uncounted_nodes();
-        if uncounted.is_empty() || Defect::AckedInOneRack.is_planted() {
+        if uncounted.is_empty() || Bug::AckedInOneRack.is_planted() {
             return None;
         }
         let in_sync = self.replication.in_sync.tie_breaker.listed_in_sync.load(Relaxed);

@@ -12,7 +12,7 @@ fn size_of(fixture: &Fixture) -> u64 {
 /// Writes five batches that are durable only in the ring, enough to make it grow. No drain has run.
 fn after_a_burst() -> Fixture {
     let fixture = Fixture::new();
-    fixture.node.let_rings_grow(LARGE);
+    fixture.node.set_ring_growth_limit(LARGE);
     (0..5).for_each(|_| fixture.produce(0, 7_000));
     assert_eq!(fixture.ring_writes(), 5);
     fixture.advance_seconds(1);
@@ -67,7 +67,7 @@ fn batches_are_acknowledged_while_the_ring_is_being_replaced() {
 
 #[test]
 fn a_ring_with_the_only_copy_of_a_batch_is_not_replaced() {
-    assert_detects(Defect::RingReplacedWhilePinned, || {
+    assert_detects(Bug::RingReplacedWhilePinned, || {
         let fixture = after_a_burst();
         fixture.disk.set_failed_sync_keeps(Keep::Nothing);
         fixture.disk.fail_next(Fault::SyncDataError, &SEGMENT, 1);

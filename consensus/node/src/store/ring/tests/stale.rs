@@ -33,7 +33,7 @@ impl Fixture {
 
 #[test]
 fn replay_skips_batches_of_deleted_and_recreated_topic() {
-    assert_detects(Defect::RingReplayIgnoresTopicId, || {
+    assert_detects(Bug::RingReplayIgnoresTopicId, || {
         let fixture = Fixture::new();
         fixture.produce(0, 100);
         let topic_id = fixture.partition(0).id.topic_id;
@@ -46,7 +46,7 @@ fn replay_skips_batches_of_deleted_and_recreated_topic() {
 
 #[test]
 fn deleted_records_stay_deleted() {
-    assert_detects(Defect::RingReplayIgnoresLogEnd, || {
+    assert_detects(Bug::RingReplayIgnoresLogEnd, || {
         let fixture = Fixture::new();
         (0..2).for_each(|_| fixture.produce(0, 100));
         fixture.roll();
@@ -70,7 +70,7 @@ fn compacted_records_stay_removed() {
         max_decompressed: 1 << 20,
         secret: (1, 2),
     };
-    assert_detects(Defect::RingReplayIgnoresLogEnd, || {
+    assert_detects(Bug::RingReplayIgnoresLogEnd, || {
         let fixture = Fixture::new();
         fixture.configure("cleanup.policy", "compact");
         (0..3).for_each(|_| fixture.produce(0, 100));
@@ -90,7 +90,7 @@ fn compacted_records_stay_removed() {
 
 #[test]
 fn replay_skips_batches_from_before_a_snapshot_install() {
-    assert_detects(Defect::RingReplayIgnoresLogEnd, || {
+    assert_detects(Bug::RingReplayIgnoresLogEnd, || {
         let fixture = Fixture::new();
         (0..3).for_each(|_| fixture.produce(0, 100));
         let (group, journal) = (fixture.partition(0).id, fixture.node.journal());

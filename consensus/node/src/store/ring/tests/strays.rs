@@ -67,18 +67,18 @@ fn stray_segment(disk: &SimulatedDisk) -> Vec<u8> {
         .iter()
         .find(|it| it.name.starts_with("t-0.") && it.name.ends_with("-stray"));
     let path = Path::new(DATA).join(&stray.expect("it is set aside").name);
-    disk.look_at_device(&path.join(SEGMENT.file_name().unwrap())).unwrap()
+    disk.peek_device(&path.join(SEGMENT.file_name().unwrap())).unwrap()
 }
 
 /// Produces batches that are durable only in the ring, and returns their bytes.
 fn produce_to_ring(fixture: &Fixture) -> Vec<u8> {
     (0..3).for_each(|_| fixture.produce(0, 100));
-    assert_eq!(fixture.disk.look_at_device(&SEGMENT).unwrap(), [0; 0]);
-    fixture.disk.look_at_cached(&SEGMENT).unwrap()
+    assert_eq!(fixture.disk.peek_device(&SEGMENT).unwrap(), [0; 0]);
+    fixture.disk.peek_cached(&SEGMENT).unwrap()
 }
 
 fn assert_stray_keeps_records(replicas: &[i32], is_applied_before_the_cut: bool) {
-    assert_detects(Defect::RingSkippedForStray, || {
+    assert_detects(Bug::RingSkippedForStray, || {
         let fixture = in_a_cluster();
         let batches = produce_to_ring(&fixture);
         let records = unclean_recovery(fixture.partition(0).id.topic_id, replicas);
@@ -122,7 +122,7 @@ fn log_becomes_stray_only_after_ring_replay_succeeds() {
 
 #[test]
 fn log_of_topic_lost_from_metadata_keeps_records_and_releases_ring() {
-    assert_detects(Defect::RingSkippedForStray, || {
+    assert_detects(Bug::RingSkippedForStray, || {
         let fixture = Fixture::new();
         let batches = produce_to_ring(&fixture);
         let metadata = fixture.node.metadata_partition();

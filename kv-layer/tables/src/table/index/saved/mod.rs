@@ -30,8 +30,6 @@ use file::{Checkpoint, IndexFile, IndexFingerprint};
 use rows_since::RowsSince;
 use write::IndexFileWriter;
 
-const LOG_TARGET: &str = "tables::index::saved";
-
 /// With fewer entries, or fewer new records, reading the log is just as fast.
 const MIN_ENTRIES_TO_SAVE: usize = if cfg!(test) { 1 } else { 10_000 };
 /// A busy table saves an index again after `entries / SAVE_RATIO` new records. It must exceed 1, or an index that only
@@ -144,7 +142,7 @@ impl Table {
     }
 
     fn log_save_error(&self, error: &model::Error) {
-        tracing::debug!(target: LOG_TARGET, partition = %self.partition, %error, "cannot save an index; the next start rebuilds it");
+        tracing::debug!(partition = %self.partition, %error, "cannot save an index; the next start rebuilds it");
     }
 
     fn next_index_to_save(&self, saves: &SavedIndexes, is_full_save: bool) -> Option<IndexToSave> {
@@ -196,12 +194,12 @@ impl Table {
         let identity = self.fingerprint_with_schema(&definition.kind, definition.schema_id);
         let unusable = |reason: &str| {
             let (partition, index) = (&self.partition, &definition.kind);
-            tracing::warn!(target: LOG_TARGET, %partition, %index, reason, "cannot load a saved index; rebuilding it");
+            tracing::warn!(%partition, %index, reason, "cannot load a saved index; rebuilding it");
         };
         let saved = IndexFile::open(self.reader.files(), identity).inspect_err(|reason| unusable(reason));
         let saved = saved.ok()??;
         if !saved.checkpoint.last.is_committed_in_log(&self.reader) {
-            tracing::debug!(target: LOG_TARGET, partition = %self.partition, index = %definition.kind, "saved index is stale; rebuilding it");
+            tracing::debug!(partition = %self.partition, index = %definition.kind, "saved index is stale; rebuilding it");
             return None;
         }
         let read = saved.read(|bytes| {

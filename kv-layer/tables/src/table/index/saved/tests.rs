@@ -239,7 +239,7 @@ fn dropping_an_index_deletes_its_file() {
         let set_indexes = |value: Option<&String>| {
             let records = vec![Record::config(ResourceType::Topic, TOPIC, "kv.indexes", value)];
             env.node.propose(|_| Decision { records, response: () }).unwrap();
-            while env.node.go_on() {}
+            while env.node.run_once() {}
         };
         (0..ROWS).for_each(|key| write(&env, key, Some(key % 5)));
         set_indexes(Some(&"city".to_owned()));

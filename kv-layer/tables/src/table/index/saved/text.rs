@@ -2,20 +2,18 @@
 
 use model::{Index, Result};
 use storage::log::NewFile;
-use text::{Segment, Shelf};
+use text::{Segment, SegmentSet};
 
 use super::file::{Checkpoint, IndexFile, encode_footer, last_batch, write_chunk};
 use crate::store::{CachePriority, IndexKind, check_free_space, finish_file, unavailable};
 use crate::table::Table;
 
-const LOG_TARGET: &str = "tables::index::saved::text";
-
 impl Table {
     /// Loads a text index from its file. Also returns the offset from which records must be indexed again.
-    pub(crate) fn load_text_index(&self, index: &Index) -> Option<(Shelf, i64)> {
+    pub(crate) fn load_text_index(&self, index: &Index) -> Option<(SegmentSet, i64)> {
         let unusable = |reason: &dyn std::fmt::Display| {
             let partition = &self.partition;
-            tracing::warn!(target: LOG_TARGET, %partition, %index, %reason, "cannot load a saved index; rebuilding it");
+            tracing::warn!(%partition, %index, %reason, "cannot load a saved index; rebuilding it");
         };
         let identity = self.index_fingerprint(&IndexKind::for_index_fields(index));
         let saved = IndexFile::open(self.reader.files(), identity);
@@ -31,17 +29,17 @@ impl Table {
             let segment = Segment::from_bytes(&chunk);
             segments.push(segment.inspect_err(|reason| unusable(reason)).ok()?);
         }
-        Some((Shelf::of(segments), saved.checkpoint.from))
+        Some((SegmentSet::of(segments), saved.checkpoint.from))
     }
 
     /// Saves a text index that has all rows below offset `from`.
-    pub(crate) fn save_text_index(&self, index: &Index, shelf: &Shelf, from: i64) {
+    pub(crate) fn save_text_index(&self, index: &Index, shelf: &SegmentSet, from: i64) {
         if let Err(error) = self.write_text_index_file(index, shelf, from) {
             self.log_save_error(&error);
         }
     }
 
-    fn write_text_index_file(&self, index: &Index, shelf: &Shelf, from: i64) -> Result<()> {
+    fn write_text_index_file(&self, index: &Index, shelf: &SegmentSet, from: i64) -> Result<()> {
         let identity = self.index_fingerprint(&IndexKind::for_index_fields(index));
         let files = self.reader.files();
         check_free_space(files, 2 * shelf.size() as u64)?;

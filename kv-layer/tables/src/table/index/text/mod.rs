@@ -14,7 +14,7 @@ use std::sync::{Arc, Weak};
 
 use model::{Error, Index, Result};
 use parking_lot::RwLock;
-use text::Shelf;
+use text::SegmentSet;
 use tokio::sync::watch;
 
 use super::index_dropped_error;
@@ -49,7 +49,7 @@ struct TextIndex {
 /// The contents and progress of a text index.
 #[derive(Clone, Default)]
 struct State {
-    shelf: Shelf,
+    shelf: SegmentSet,
     indexed_to: i64,
     /// The offset up to which the index is saved. `None` before the attempt to load its file.
     saved_to: Option<i64>,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use model::{Counts, Error, Index, Result, SearchTerms, TermStatistics, Weights};
-use text::Shelf;
+use text::SegmentSet;
 
 use super::apply::extract_field;
 use super::{State, worker};
@@ -18,7 +18,7 @@ const INDEX_UPDATE_LAG_THRESHOLD: i64 = 16;
 
 /// The rows of a partition that match some words, possibly with stale matches.
 pub(crate) struct TextMatches {
-    shelf: Shelf,
+    shelf: SegmentSet,
     /// The matches among the records that are not indexed yet.
     unindexed: Vec<(KeyHash, i64, Counts)>,
     /// Rows that were overwritten during the search, so their content is unknown.

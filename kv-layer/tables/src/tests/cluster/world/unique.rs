@@ -105,7 +105,8 @@ impl World {
                     topic_id: USERS_ID,
                     partition: self.random.random_range(0..PARTITIONS),
                 };
-                self.processes().for_each(|it| it.node.ask_hand_over(group, id));
+                self.processes()
+                    .for_each(|it| it.node.request_leader_transfer(group, id));
             }
             if self.random.random_bool(0.02) {
                 muted = (id, self.step + self.random.random_range(5..40));

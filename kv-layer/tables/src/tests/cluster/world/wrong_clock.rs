@@ -36,7 +36,7 @@ impl World {
     pub(super) fn make_leader(&mut self, id: i32, topic: &str) {
         self.run_until("the node leads", |world| {
             world.node(id).topics().partition(topic, 0).is_some_and(|partition| {
-                world.node(id).ask_hand_over(partition.id, id);
+                world.node(id).request_leader_transfer(partition.id, id);
                 partition.is_writable() && world.processes().all(|it| it.tables().is_some())
             })
         });

@@ -42,7 +42,7 @@ impl Table {
         let here = self.node.topics().partition_by_id(id.topic_id, id.partition);
         self.participant.is_some()
             && has_level_2(&self.node.image())
-            && here.is_none_or(|it| it.dir().why_offline().is_some())
+            && here.is_none_or(|it| it.dir().offline_reason().is_some())
     }
 
     pub(super) async fn scan_source(&self, id: GroupId) -> Result<ScanSource> {
