@@ -175,7 +175,7 @@ def _isolation(broker: Broker) -> str:
 def _leaving(broker: Broker) -> str:
     """The broker has one place for queries. It is free again when a client has gone, and nonsense ends no more than its connection."""
     host, port = broker.bootstrap.rsplit(":", 1)
-    endless = b"select max(value % 7) from generate_series(1, 9000000000000000000)"
+    endless = b"select max(v % 7) from generate_series(1, 9000000000000000000) v"
     start = struct.pack(">II", 18, 3 << 16) + b"user\0ana\0\0"
     for sent, awaited in [(start + b"Q" + struct.pack(">I", len(endless) + 5) + endless + b"\0", b""), (start + b"B\0\0\0\5x", b"08P01"),
                           (b"POST /sql HTTP/1.1\r\nHost: weir\r\nContent-Length: %d\r\n\r\n%s" % (len(endless), endless), b"")]:

@@ -13,7 +13,7 @@ from psycopg import errors, pq
 
 Connection = psycopg.Connection[tuple[Any, ...]]
 
-ENDLESS = "select max(value % 7) from generate_series(1, 9000000000000000000)"
+ENDLESS = "select max(v % 7) from generate_series(1, 9000000000000000000) v"
 VALUES = [True, 7, 70_000, -(2**40), 0.25, 1e300, Decimal("-12345.0067"), Decimal(0), Decimal("0.00001"), "it's; -- é", b"\0\xff",
           date(1999, 12, 31), time(1, 2, 3, 4), datetime(2024, 2, 29, 1, 2, 3, 4), datetime(1969, 7, 20, 20, 17, tzinfo=timezone.utc),
           timedelta(days=2, seconds=3661, microseconds=500)]
@@ -53,8 +53,7 @@ def types(connection: Connection) -> None:
     assert connection.pgconn.prepare(b"open", b"select 1").error_field(pq.DiagnosticField.SQLSTATE) == b"42P05"
     refused(connection, "select %b", errors.FeatureNotSupported, [IPv4Address("127.0.0.1")])
     expect(connection, "select %t", [("127.0.0.1",)], [IPv4Address("127.0.0.1")])
-    expect(connection, "select date_trunc('day', %s), %s * 86400000", [(datetime(2024, 2, 29), 2592000000)], ["2024-02-29 10:00", 30])
-    expect(connection, "select struct(value) from range(%s)", [("{c0: 0}",)], [1])
+    refused(connection, "select %s * 86400000", errors.NumericValueOutOfRange, [30])
     assert sum(1 for _ in connection.execute("select repeat('x', 1000) from generate_series(1, 6000)")) == 6000
 
 

@@ -15,7 +15,7 @@ use futures_util::{StreamExt, TryStreamExt};
 use tokio::sync::mpsc;
 use values::Type;
 
-use crate::bind::{BoundQuery, Dialect, is_int4_overflow};
+use crate::bind::BoundQuery;
 use crate::cancellation::Cancellation;
 use crate::encode::{Cell, Encoder, RowFormat};
 use crate::engine::EngineState;
@@ -103,23 +103,22 @@ impl Job {
 
     pub(crate) async fn run(&self, outputs: &mpsc::Sender<JobOutput>) -> Result<()> {
         let Some(format) = &self.format else {
-            let header = ResultHeader::new(&prepare(self, Dialect::Postgres).await?.0, self.query.mode);
+            let header = ResultHeader::new(&prepare(self).await?.0, self.query.mode);
             return send(outputs, JobOutput::ResultHeader(header.into())).await;
         };
         if let Some((header, rows)) = self.run_kept_lookup().await? {
             send(outputs, JobOutput::ResultHeader(header)).await?;
             return send(outputs, JobOutput::Rows(rows)).await;
         }
-        let (mut attempt, mut header_sent, mut dialect) = (1, false, Dialect::Postgres);
+        let (mut attempt, mut header_sent) = (1, false);
         loop {
             let batch_rows = self.copy_batch_rows.load(Ordering::Relaxed);
-            match self.run_attempt(format, dialect, outputs, &mut header_sent).await {
+            match self.run_attempt(format, outputs, &mut header_sent).await {
                 result if header_sent || attempt == MAX_ATTEMPTS => return result,
                 Err(error) if error.fault == Fault::Changed => {}
                 Err(error)
                     if error.fault == Fault::Memory && self.copy_batch_rows.load(Ordering::Relaxed) < batch_rows => {}
                 Err(error) if error.fault == Fault::Memory && self.start_spilling() => {}
-                Err(error) if is_int4_overflow(&error) && dialect == Dialect::Postgres => dialect = Dialect::DataFusion,
                 result => return result,
             }
             attempt += 1;
@@ -168,7 +167,7 @@ impl Job {
                 is_generic: true,
                 ..self.clone()
             };
-            let generic = Box::pin(prepare(&job, Dialect::Postgres)).await.ok();
+            let generic = Box::pin(prepare(&job)).await.ok();
             *slot.lock() = generic
                 .and_then(|(generic, _)| Lookup::reusable(generic, bound))
                 .map(Arc::new);
@@ -179,11 +178,10 @@ impl Job {
     async fn run_attempt(
         &self,
         format: &RowFormat,
-        dialect: Dialect,
         outputs: &mpsc::Sender<JobOutput>,
         header_sent: &mut bool,
     ) -> Result<()> {
-        let (bound, runtime) = prepare(self, dialect).await?;
+        let (bound, runtime) = prepare(self).await?;
         let header = Arc::new(ResultHeader::new(&bound, self.query.mode));
         if self.query.mode == QueryMode::Rows
             && let Some(rows) = self.run_lookup(&bound, &runtime, format).await?

@@ -8,9 +8,9 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use values::{Session, Type};
+use values::Session;
 
-use crate::bind::{BindOutcome, BoundQuery, Dialect, Table, TableName, Trace, bind};
+use crate::bind::{BindOutcome, BoundQuery, Table, TableName, Trace, bind};
 use crate::catalog::Catalog;
 use crate::execute::Runtime;
 use crate::job::Job;
@@ -26,49 +26,20 @@ struct OpenTables<'j> {
     tables: HashMap<TableName, Table>,
     /// For each table, the declared fields that are read as if they were not declared.
     untyped: HashMap<TableName, HashSet<String>>,
-    /// Whether an earlier attempt overflowed, so that integer columns need the 64 bits that inference gives them.
-    widens_integers: bool,
     /// Whether the query was rejected with some of the registry's fields as text.
     uses_all_types: bool,
 }
 
-/// Tries the preferred dialect, then the other. If both reject the query, the error is from the one that got further.
-pub(crate) async fn prepare(job: &Job, preferred: Dialect) -> Result<(BoundQuery, Arc<Runtime>)> {
-    let mut tables = OpenTables {
-        job,
-        tables: HashMap::new(),
-        untyped: HashMap::new(),
-        widens_integers: preferred == Dialect::DataFusion,
-        uses_all_types: false,
-    };
-    let mut progress = [0, 0];
-    let first = prepare_in_dialect(job, preferred, &mut tables, &mut progress[0]).await;
-    let other = match (&first, preferred) {
-        (Ok((bound, _)), Dialect::Postgres) if bound.overflows => Dialect::DataFusion,
-        (Err(error), Dialect::Postgres) if depends_on_dialect(error) => Dialect::DataFusion,
-        (Err(error), Dialect::DataFusion) if depends_on_dialect(error) => Dialect::Postgres,
-        _ => return first,
-    };
-    match prepare_in_dialect(job, other, &mut tables, &mut progress[1]).await {
-        Err(error) if depends_on_dialect(&error) && (progress[1] <= progress[0] || first.is_ok()) => first,
-        second => second,
-    }
-}
-
-fn depends_on_dialect(error: &Error) -> bool {
+/// Whether other columns or types could make the query valid.
+fn depends_on_columns(error: &Error) -> bool {
     matches!(
         error.fault,
         Fault::Syntax | Fault::Invalid | Fault::NoColumn | Fault::Unsupported | Fault::Data
     )
 }
 
-async fn prepare_in_dialect(
-    job: &Job,
-    dialect: Dialect,
-    open: &mut OpenTables<'_>,
-    progress: &mut usize,
-) -> Result<(BoundQuery, Arc<Runtime>)> {
-    let (query, mut references) = parse(&job.query.tokens, dialect, &job.cancellation)?;
+pub(crate) async fn prepare(job: &Job) -> Result<(BoundQuery, Arc<Runtime>)> {
+    let (query, mut references) = parse(&job.query.tokens, &job.cancellation)?;
     let texts = job
         .query
         .parameters
@@ -80,43 +51,36 @@ async fn prepare_in_dialect(
     if job.query.has_word("has_column_privilege") {
         catalog.columns(&references.literals).await?;
     }
-    open.untyped.clear();
-    open.uses_all_types = false;
-    open.update_columns(&references);
+    let mut open = OpenTables {
+        job,
+        tables: HashMap::new(),
+        untyped: HashMap::new(),
+        uses_all_types: false,
+    };
     let mut first_error = None;
     loop {
         job.cancellation.check()?;
         let mut trace = Trace::default();
-        match bind(
-            &query,
-            dialect,
-            &job.query.parameters,
-            &open.tables,
-            &runtime,
-            &mut trace,
-        ) {
+        match bind(&query, &job.query.parameters, &open.tables, &runtime, &mut trace) {
             Ok(BindOutcome::NeedsTable(name)) => open.open(name, &catalog, &references).await?,
             Ok(BindOutcome::Done(bound)) => {
-                let is_narrow = |_: &TableName, _, it: &Column| matches!(it.sql_type(), Type::Int2 | Type::Int4);
-                let is_widened = open.widens_integers && open.ignore_types(is_narrow);
                 let hides_key = trace.names_key && open.has_key_field().await?;
-                let is_sampled = (is_widened || hides_key || trace.needs_all_fields || trace.has_uncertain_name)
+                let is_sampled = (hides_key || trace.needs_all_fields || trace.has_uncertain_name)
                     && open.sample(Sampling::Cached, trace.has_uncertain_name).await?;
-                if !is_widened && !is_sampled {
+                if !is_sampled {
                     return Ok((bound, runtime));
                 }
             }
-            Err(error) if !depends_on_dialect(&error) => return Err(error),
+            Err(error) if !depends_on_columns(&error) => return Err(error),
             Err(error) => {
                 let is_sampled = open.sample(Sampling::Cached, true).await?
                     || (error.fault == Fault::NoColumn && open.sample(Sampling::Fresh, true).await?);
                 if !is_sampled {
-                    let first = first_error.get_or_insert((error, trace.bound_expressions));
+                    let first = first_error.get_or_insert(error);
                     let is_suspect = |table: &TableName, at, _: &Column| trace.suspects.contains(&(table.clone(), at));
                     if !open.ignore_types(is_suspect) && !open.ignore_types(|_, _, _| true) {
                         if !open.use_all_types() {
-                            *progress = first.1;
-                            return Err(first.0.clone());
+                            return Err(first.clone());
                         }
                         first_error = None;
                     }

@@ -231,7 +231,6 @@ impl Settings {
         values::Options {
             extra_float_digits: digits.filter(|it| *it < 1),
             has_other_date_order: self.get("DateStyle").is_ok_and(|it| !it.ends_with("MDY")),
-            accepts_extensions: true,
         }
     }
 

@@ -6,7 +6,7 @@ select key from a where qty * 0.1 = 0.3
 select 1.7::int, 2.5::int, 2.5::float8::int, -2.5::int, '12'::int, round(2.5), round(2.5::float8), 7 / 2, -7 / 2, -7 % 3, 7.0 / 2
 select 1 / 3.0, 10 / 4::numeric, 2 ^ 10, 2.0 ^ 0.5, -2 ^ 2, 2 ^ 3 ^ 2, - 2::text::int, 1 + 2 * 3 - 4, @ -5, |/ 16, ~ 5 + 1, 1 << 2 + 1, 5 # 3
 select 2147483647::int + 1::int
-select 2147483647 + 1 --> only Weir answers
+select 2147483647 + 1
 select -2147483648, -(2147483648), 2147483648, 9223372036854775808, - -1, 1e3, 1.50, .5, 5.
 select 32767::smallint + 1::smallint
 select 1 / 0
@@ -44,7 +44,7 @@ select upper('straße'), lower('ØRSTED'), length('日本'), octet_length('日�
 select E'a\tb\\', $$it's$$, U&'\00e9', 'it''s', '\x0aff'::bytea, 'abc'::bytea, encode('abc', 'base64'), length('\x0aff'::bytea)
 select name from a order by name collate "C" desc nulls last, 1
 select 'a' 'b'
-select length(5) --> only Weir answers
+select length(5)
 select 'a'::text = 1
 select to_char(1234.5, '9,999.99'), to_char(7, '000'), to_char(0.5, '990.0%'), to_number('1,234.5', '9,999.9')
 select 'A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11'::uuid, 'yes'::bool, true::text, 1::bool, text(1), int4('7'), date('2024-01-31')
@@ -82,8 +82,8 @@ select key from a where ts::timestamptz between '2024-01-31' and date '2024-03-0
 select key, value::jsonb -> 'qty' > '5', value::jsonb ->> 'qty' > '5', (value::jsonb -> 'qty')::int, value::jsonb @> '{"ok": true}' from a
 select '{"b": 1, "aa": 2, "b": 1.50}'::jsonb, '{"b": 1,  "a": 2}'::json, '{"a": null}'::jsonb -> 'a', '{"a": null}'::jsonb ->> 'a', '[1]'::jsonb -> '0'
 select '{bad'::jsonb
-select '{}'::json = '{}'::json --> only Weir answers
-select distinct doc::json from a --> only Weir answers
+select '{}'::json = '{}'::json
+select distinct doc::json from a
 select doc::jsonb, count(*) from a group by 1 order by 1
 select key, e.* from a, jsonb_each(value::jsonb) e where key < 'k03'
 select key, tag from a left join lateral jsonb_array_elements_text(doc::jsonb -> 'tags') tag on true
@@ -159,7 +159,7 @@ select key, (select max(a.qty)) from a group by key --> refused
 select key from a where (id, qty) in (select id, qty from b) or (id, qty) > all (select id, qty from c where qty > 0 and id > 0)
 select 1 union select 1.5 union select null order by 1
 select null union all select '2024-01-01'::date
-select 1 union select 'a' --> only Weir answers
+select 1 union select 'a'
 select 2 union all select 1 union all select 3 limit 2
 select string_agg(x, '') from (select 'b' x union all select 'a' union all select 'c') q
 select string_agg(key, ','), array_agg(qty) from (select * from a order by qty desc, key) q
@@ -233,8 +233,7 @@ select key from c tablesample bernoulli (100) --> refused
 -- Extensions
 select value ->> 'qty', doc -> 'tags' ->> 0, value -> 'qty' > '5', value ->> 'qty' > 5, doc @> '{"qty": 12}' from a --> only Weir answers
 select round(price, 1), date_trunc('day', ts), ts > now(), substr(name, id) from a --> only Weir answers
-select ok, count(*) n, median(qty), approx_distinct(id), first_value(key order by qty) from a group by all having n > 1 --> only Weir answers
+select ok, count(*) n from a group by all having n > 1 --> only Weir answers
 select * exclude (doc), try_cast(name as int) from a qualify row_number() over (partition by id order by key) = 1 --> only Weir answers
-select id::boolean, ok::bigint, coalesce(name, qty), cbrt(qty), qty <=> id, count() over () from a --> only Weir answers
-select last_value(qty order by key) ignore nulls, '{"a": 1}'::text -> 'a', date_bin('1 month', max(ts::timestamp), timestamp '2000-01-01') from a --> only Weir answers
-select ends_with(name, 'b'), nvl(qty, 0), to_timestamp_millis(qty), date_bin('1 day', to_timestamp(ts)), from_unixtime(id) from a --> only Weir answers
+select id::boolean, ok::bigint, coalesce(name, qty), cbrt(qty) from a --> only Weir answers
+select '{"a": 1}'::text -> 'a', date_bin('1 day', max(ts::timestamp)) from a --> only Weir answers

@@ -61,7 +61,7 @@ impl Binder<'_> {
         Ok(value)
     }
 
-    pub(super) fn bind_field_access(&mut self, mut record: Scalar, name: &str) -> Result<Scalar> {
+    fn bind_field_access(&mut self, mut record: Scalar, name: &str) -> Result<Scalar> {
         let fields = self.fields_of(&record).unwrap_or_default().0;
         let missing = || Fault::NoColumn.because(format!("could not identify column \"{name}\" in type {}", record.of));
         let at = fields

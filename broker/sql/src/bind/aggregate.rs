@@ -1,6 +1,6 @@
 //! Binds calls of aggregates.
 
-use datafusion::functions_aggregate::{approx_distinct, approx_median, count, median, min_max};
+use datafusion::functions_aggregate::{count, min_max};
 use datafusion::sql::sqlparser::ast::{
     self, DuplicateTreatment, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments, OrderByExpr,
     OrderBySort,
@@ -8,18 +8,15 @@ use datafusion::sql::sqlparser::ast::{
 use values::Type;
 
 use super::call::positional_argument;
-use super::dialect::PERCENTILE_FUNCTIONS;
 use super::{Binder, invalid, names, unsupported};
 use crate::Result;
-use crate::execute::{EARLIEST, FIRST, LAST, LATEST, MAX, MIN};
+use crate::execute::{EARLIEST, FIRST, LATEST, MAX, MIN};
 use crate::tree::{AggregateCall, AggregateImpl, Kind, Scalar, SortDirection, compares_natively};
 
-const BUILTIN_AGGREGATES: &str = "count min max first_value last_value any_value median approx_median approx_distinct";
+const BUILTIN_AGGREGATES: &str = "count min max any_value";
 
 pub(super) fn is_aggregate(name: &str) -> bool {
-    BUILTIN_AGGREGATES.split(' ').any(|it| it == name)
-        || PERCENTILE_FUNCTIONS.contains(&name)
-        || values::aggregates().any(|aggregate| aggregate.name == name)
+    BUILTIN_AGGREGATES.split(' ').any(|it| it == name) || values::aggregates().any(|aggregate| aggregate.name == name)
 }
 
 pub(super) fn sort_direction(key: &OrderByExpr) -> Result<SortDirection> {
@@ -52,7 +49,7 @@ impl Binder<'_> {
         let FunctionArguments::List(list) = &function.args else {
             return Err(unsupported(function));
         };
-        let takes_treatment = function.null_treatment.is_none() || name.ends_with("t_value") || name == "array_agg";
+        let takes_treatment = function.null_treatment.is_none() || name == "array_agg";
         let order = match &list.clauses[..] {
             [] if takes_treatment => &function.within_group,
             [FunctionArgumentClause::OrderBy(keys)] if function.within_group.is_empty() && takes_treatment => keys,
@@ -69,10 +66,8 @@ impl Binder<'_> {
                 _ => self.bind_expr(positional_argument(argument)?)?,
             });
         }
-        arguments.extend((name == "count" && list.args.is_empty()).then(|| Scalar::boolean(true)));
         let is_ordered_set = !function.within_group.is_empty();
-        let uses_datafusion = PERCENTILE_FUNCTIONS.contains(&name) && (name.starts_with("approx") || !is_ordered_set);
-        if is_ordered_set && !uses_datafusion {
+        if is_ordered_set {
             if arguments.iter().any(Scalar::has_columns) {
                 return Err(unsupported(
                     "a column as the direct argument of an ordered-set aggregate",
@@ -110,23 +105,7 @@ impl Binder<'_> {
                 ),
             ]);
         }
-        if name == "count" && !is_distinct && !is_ordered_set {
-            let others = arguments.split_off(1).into_iter().map(|it| {
-                Ok(Scalar::predicate(
-                    Kind::IsNull { negated: true },
-                    [self.coerce_unknown_to_text(it)?],
-                ))
-            });
-            filter = Scalar::conjunction([Ok(filter)].into_iter().chain(others).collect::<Result<Vec<_>>>()?);
-        }
-        // Drop an argument that repeats the sort key, as in `percentile_cont(x, 0.5 ORDER BY x)`.
-        if uses_datafusion && !is_ordered_set && !keys.is_empty() && arguments.first() == keys.first() {
-            arguments.remove(0);
-        }
-        let (of, reducer, mut operands) = match uses_datafusion {
-            true => self.percentile(name, arguments, &keys, &directions)?,
-            false => self.resolve_aggregate(name, arguments, is_ordered_set, is_distinct)?,
-        };
+        let (of, reducer, mut operands) = self.resolve_aggregate(name, arguments, is_ordered_set, is_distinct)?;
         if let AggregateImpl::Native(function) = &reducer {
             is_distinct &= !matches!(function.name(), "min" | "max");
             (keys, directions) = (Vec::new(), Vec::new());
@@ -154,7 +133,6 @@ impl Binder<'_> {
             .filter(|it| it.name == name && it.is_ordered_set == is_ordered_set)
             .collect();
         let value = match (name, &arguments[..]) {
-            ("median" | "approx_median", [value]) if !is_ordered_set => value.clone(),
             (_, [value]) if !is_ordered_set && BUILTIN_AGGREGATES.split(' ').any(|it| it == name) => {
                 self.coerce_unknown_to_text(value.clone())?
             }
@@ -177,29 +155,10 @@ impl Binder<'_> {
                 AggregateImpl::Native(count::count_udaf()),
                 if is_distinct { value.into_sort_key() } else { value },
             ),
-            "approx_distinct" => (
-                Type::Int8,
-                AggregateImpl::Native(approx_distinct::approx_distinct_udaf()),
-                self.convert(value, Type::Text)?,
-            ),
-            "median" => (
-                Type::Float8,
-                AggregateImpl::Native(median::median_udaf()),
-                self.float_argument(name, value)?,
-            ),
-            "approx_median" => (
-                Type::Float8,
-                AggregateImpl::Native(approx_median::approx_median_udaf()),
-                self.float_argument(name, value)?,
-            ),
-            "first_value" | "any_value" => (value.of, AggregateImpl::Rowwise(&FIRST), value),
-            "last_value" => (value.of, AggregateImpl::Rowwise(&LAST), value),
+            "any_value" => (value.of, AggregateImpl::Rowwise(&FIRST), value),
             "min" if self.has_instants([&value], false)? => (value.of, AggregateImpl::Rowwise(&EARLIEST), value),
             "max" if self.has_instants([&value], false)? => (value.of, AggregateImpl::Rowwise(&LATEST), value),
-            "min" | "max"
-                if self.is_datafusion()
-                    || (values::is_ordered(value.of) && !matches!(value.of, Type::Jsonb | Type::Record)) =>
-            {
+            "min" | "max" if values::is_ordered(value.of) && !matches!(value.of, Type::Jsonb | Type::Record) => {
                 let of = if matches!(value.of, Type::Varchar | Type::Name) {
                     Type::Text
                 } else {
@@ -225,16 +184,6 @@ impl Binder<'_> {
             }
         };
         Ok((of, reducer, vec![value]))
-    }
-
-    pub(super) fn float_argument(&mut self, function: &str, value: Scalar) -> Result<Scalar> {
-        match value.of.category() {
-            'N' | 'X' => self.convert(value, Type::Float8),
-            _ => Err(invalid(
-                "42883",
-                format!("function {function} requires a number, not {}", value.of),
-            )),
-        }
     }
 
     pub(super) fn bind_sort_keys(&mut self, keys: &[OrderByExpr]) -> Result<(Vec<Scalar>, Vec<SortDirection>)> {

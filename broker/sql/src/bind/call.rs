@@ -5,20 +5,37 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use datafusion::sql::sqlparser::ast::{self, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident};
-use values::{Function, Resolved, Signature, Type};
+use values::{Function, Resolved, Signature, Type, Value};
 
 use super::names::{self, normalize_ident};
-use super::{Binder, dialect, extensions, invalid, unsupported};
+use super::{Binder, invalid, replacements, unsupported};
 use crate::tree::{Kind, Mode, Overload, Scalar};
 use crate::{Result, catalog};
 
 static OVERLOADS: LazyLock<HashMap<&str, Vec<&Function>>> = LazyLock::new(|| {
     let mut overloads = HashMap::<_, Vec<_>>::new();
-    for function in values::functions().chain(catalog::functions()) {
+    for function in values::functions().chain(catalog::functions()).chain(INEXACT_FUNCTIONS) {
         overloads.entry(function.name).or_default().push(function);
     }
     overloads
 });
+
+/// Their last digit can differ from PostgreSQL's, which no function of [`values`] may do.
+#[rustfmt::skip]
+static INEXACT_FUNCTIONS: &[Function] = &[
+    Function::new("cbrt", &[Type::Float8], Type::Float8, |it, _| inexact(it, f64::cbrt)),
+    Function::new("asinh", &[Type::Float8], Type::Float8, |it, _| inexact(it, f64::asinh)),
+    Function::new("acosh", &[Type::Float8], Type::Float8, |it, _| inexact(it, f64::acosh)),
+    Function::new("atanh", &[Type::Float8], Type::Float8, |it, _| inexact(it, f64::atanh)),
+];
+
+fn inexact(arguments: &[Value], compute: fn(f64) -> f64) -> values::Result<Value> {
+    match (arguments[0].float(), compute(arguments[0].float())) {
+        (x, _) if x.is_nan() => Ok(x.into()),
+        (_, result) if result.is_nan() => Err(values::Error::new("22003", "input is out of range")),
+        (_, result) => Ok(result.into()),
+    }
+}
 
 const INTERVAL_ARGUMENTS: [&str; 7] = ["years", "months", "weeks", "days", "hours", "mins", "secs"];
 
@@ -49,16 +66,10 @@ pub(super) fn positional_argument(argument: &FunctionArg) -> Result<&Expr> {
 
 impl Binder<'_> {
     pub(super) fn bind_function(&mut self, function: &ast::Function) -> Result<Scalar> {
-        let written = names::unqualified(&function.name);
-        let name = extensions::function_alias(&written);
-        if self.is_datafusion()
-            && let Some(function) = dialect::with_positional_arguments(name, function)
-        {
-            return self.bind_function(&function);
-        }
+        let name = &*names::unqualified(&function.name);
+        replacements::check_function(name, function)?;
         match &function.args {
             _ if function.over.is_some() => return self.bind_window_call(name, function),
-            _ if name == "nth_value" && self.is_datafusion() => return self.nth_value_aggregate(function),
             _ if super::aggregate::is_aggregate(name) => return self.bind_aggregate_call(name, function),
             FunctionArguments::Subquery(query) if name == "array" => {
                 return self.bind_subquery_expr(query, Mode::Array);
@@ -80,16 +91,8 @@ impl Binder<'_> {
             }
             _ => {}
         }
-        let arguments = plain_arguments(function)?;
-        match (self.is_datafusion(), name, &arguments[..]) {
-            (true, "arrow_typeof", [value]) => self.arrow_typeof(value),
-            (true, ..) => self
-                .bind_exprs(arguments)
-                .and_then(|operands| self.datafusion_call(&written, operands)),
-            (false, ..) => self
-                .bind_exprs(arguments)
-                .and_then(|operands| self.bind_call_by_name(name, operands)),
-        }
+        let operands = self.bind_exprs(plain_arguments(function)?)?;
+        self.bind_call_by_name(name, operands)
     }
 
     /// Binds a call by name, including constructs such as `COALESCE` that only look like functions.
@@ -126,17 +129,17 @@ impl Binder<'_> {
                 let value = self.coerce_unknown_to_text(value.clone())?;
                 Ok(self.build_and_fold(Type::RegType, Kind::Let, [value, of]))
             }
-            ("current_timestamp" | "localtimestamp" | "localtime" | "current_date", [] | [_]) => {
+            ("current_timestamp" | "localtimestamp" | "current_time" | "localtime" | "current_date", [] | [_]) => {
                 let precision = operands
                     .iter()
-                    .map(|it| it.as_constant().filter(|_| it.of.is_integer()).map(values::Value::int));
+                    .map(|it| it.as_constant().filter(|_| it.of.is_integer()).map(Value::int));
                 let precision = precision
                     .collect::<Option<_>>()
                     .ok_or_else(|| unsupported("a variable precision"))?;
                 let to = match name {
                     "current_timestamp" => Type::TimestampTz,
                     "localtimestamp" => Type::Timestamp,
-                    "localtime" => Type::Time,
+                    "current_time" | "localtime" => Type::Time,
                     _ => Type::Date,
                 };
                 self.cast(
@@ -145,15 +148,27 @@ impl Binder<'_> {
                     precision,
                 )
             }
-            _ => match self.bind_extension_call(name, &operands)? {
-                Some(call) => Ok(call),
-                None => match (Type::by_name(name), operands) {
-                    (Some(to), mut operands) if operands.len() == 1 && !OVERLOADS.contains_key(name) => {
-                        self.convert(operands.remove(0), to)
-                    }
-                    (_, operands) => self.bind_call(name, operands),
-                },
-            },
+            // The origin is optional, unlike in PostgreSQL.
+            ("date_bin", [stride, time, origin @ ..]) if origin.len() < 2 => {
+                let of = match time.of {
+                    Type::Timestamp | Type::Text => Type::Timestamp,
+                    _ => Type::TimestampTz,
+                };
+                let origin = origin.first().cloned().unwrap_or(Scalar::constant(of, 0));
+                let stride = self.convert(stride.clone(), Type::Interval)?;
+                self.bind_call(name, vec![stride, time.clone(), origin])
+            }
+            ("to_char" | "to_timestamp" | "to_date", [value, pattern]) if value.of.category() != 'N' => {
+                replacements::check_time_pattern(pattern)?;
+                self.bind_call(name, operands)
+            }
+            (_, [value])
+                if !OVERLOADS.contains_key(name)
+                    && let Some(to) = Type::by_name(name) =>
+            {
+                self.convert(value.clone(), to)
+            }
+            _ => self.bind_call(name, operands),
         }
     }
 
@@ -230,11 +245,6 @@ impl Binder<'_> {
         };
         let element = overload.types.first().and_then(|of| of.element());
         let call = self.build_and_fold(resolved.returns, Kind::Function(overload), operands);
-        if matches!(name, "extract" | "date_part")
-            && let Some(call) = self.fallback_date_part(&call)
-        {
-            return Ok(call);
-        }
         if returns_json_text {
             return Ok(Scalar::new(Type::Text, Kind::JsonText, [call]));
         }
@@ -267,19 +277,7 @@ impl Binder<'_> {
     ) -> Result<(Resolved, Vec<Scalar>)> {
         let is_operator = !name.starts_with(|first: char| first.is_alphabetic() || first == '_');
         let given: Vec<_> = operands.iter().map(|operand| operand.of).collect();
-        let found = values::resolve(signatures, &given, is_operator);
-        if self.is_datafusion()
-            && let Err(left) = found
-            && let Some(resolved) = self.nearest_overload(name, signatures, &operands, left > 1)
-        {
-            let operands = operands
-                .into_iter()
-                .zip(&resolved.arguments)
-                .map(|(operand, to)| self.coerce_for_nearest_overload(operand, *to));
-            let operands = operands.collect::<Result<_>>()?;
-            return Ok((resolved, operands));
-        }
-        let found = found.or_else(|left| {
+        let found = values::resolve(signatures, &given, is_operator).or_else(|left| {
             let mut relaxed = self
                 .fallback_argument_types(name, &operands)
                 .into_iter()

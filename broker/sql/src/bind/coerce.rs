@@ -1,6 +1,6 @@
 //! Converts expressions to the types that their contexts need.
 
-use values::{Type, Value};
+use values::Type;
 
 use super::topic::Origin;
 use super::{Binder, invalid};
@@ -24,11 +24,6 @@ impl Binder<'_> {
             Kind::Parameter(number) if scalar.of == Type::Unknown => {
                 self.bind_parameter(*number).and_then(|typed| self.convert(typed, to))
             }
-            Kind::Constant(Value::Text(text))
-                if self.is_datafusion() && to == Type::Interval && text.contains("nanosecond") =>
-            {
-                self.arrow_cast(scalar, to, false)
-            }
             // The value of a literal such as 'today' can differ between executions.
             Kind::Constant(_) if scalar.of == Type::Unknown && self.runtime.is_generic && to.category() != 'S' => {
                 Ok(Scalar::new(to, Kind::Cast(Vec::new()), [scalar]))
@@ -41,9 +36,6 @@ impl Binder<'_> {
             // This would fail on the first row, too late to bind the query with the field's own type.
             _ if to.element().is_some() && self.origin(&scalar).is_some_and(Origin::is_registered_json) => {
                 Err(invalid("42846", format!("cannot cast JSON to {to}")))
-            }
-            _ if self.is_datafusion() && values::coercion(scalar.of, to).is_none() => {
-                self.arrow_cast(scalar, to, false)
             }
             _ if values::coercion(scalar.of, to).is_none() => {
                 Err(invalid("42846", format!("cannot cast type {} to {to}", scalar.of)))
@@ -86,9 +78,9 @@ impl Binder<'_> {
         Ok((to, converted.collect::<Result<_>>()?))
     }
 
-    /// Fails for a type that cannot be sorted or grouped. DataFusion compares `json` as text.
+    /// Fails for a type that cannot be sorted or grouped.
     pub(super) fn require_sortable(&self, of: Type) -> Result<()> {
-        match values::is_ordered(of) || (of == Type::Json && self.is_datafusion()) {
+        match values::is_ordered(of) {
             true => Ok(()),
             false => Err(invalid(
                 "42883",

@@ -92,7 +92,6 @@ impl Binder<'_> {
         };
         self.inferred_comparison_type(left, right)
             .or(comparison_type(left.of, right.of))
-            .or(self.string_comparison_type(left.of, right.of))
             .ok_or_else(missing)
     }
 
@@ -242,21 +241,12 @@ impl Binder<'_> {
         if let Expr::Subquery(query) = right {
             return self.bind_any_all_subquery(value, symbol, is_all, query);
         }
-        if self.is_datafusion() && matches!(right, Expr::Array(array) if array.elem.is_empty()) {
-            return self.bind_expr(value).map(|_| Scalar::boolean(is_all));
-        }
         let (value, array) = (self.bind_expr(value)?, self.bind_expr(right)?);
         self.bind_any_all_array(value, symbol, is_all, array)
     }
 
-    pub(super) fn bind_any_all_array(
-        &mut self,
-        value: Scalar,
-        symbol: &str,
-        is_all: bool,
-        mut array: Scalar,
-    ) -> Result<Scalar> {
-        if array.of == Type::Unknown || (self.is_datafusion() && array.of.category() == 'S') {
+    fn bind_any_all_array(&mut self, value: Scalar, symbol: &str, is_all: bool, mut array: Scalar) -> Result<Scalar> {
+        if array.of == Type::Unknown {
             array = self.convert(
                 array,
                 array_of(comparison_type(value.of, Type::Unknown).unwrap_or(value.of))?,

@@ -6,10 +6,8 @@ use datafusion::sql::sqlparser::ast::{
 use values::{Type, Value};
 
 use super::call::plain_arguments;
-use super::dialect::unsigned_type;
 use super::literal::signed_number;
 use super::{Binder, invalid, names, unsupported};
-use crate::execute::DataFusionCall;
 use crate::tree::{Kind, Mode, Scalar, Subquery};
 use crate::{Fault, Result};
 
@@ -18,7 +16,6 @@ impl Binder<'_> {
         self.runtime.cancellation.check()?;
         let start = self.references.len();
         self.bind_expr_inner(expression)
-            .inspect(|_| self.trace.bound_expressions += 1)
             .inspect_err(|_| self.note_failure(start))
     }
 
@@ -51,13 +48,6 @@ impl Binder<'_> {
             } => {
                 let is_try = matches!(kind, CastKind::TryCast | CastKind::SafeCast);
                 let cast = if is_try { Self::try_cast } else { Self::cast };
-                if let Some((unsigned, to)) = unsigned_type(data_type).filter(|_| self.is_datafusion()) {
-                    let value = self
-                        .bind_expr(expr)
-                        .and_then(|value| cast(self, value, Type::Int8, Vec::new()))?;
-                    return DataFusionCall::cast(value, vec![unsigned], to, is_try, &self.runtime.session)
-                        .ok_or_else(|| unsupported(data_type));
-                }
                 let (to, modifiers) = names::data_type(data_type)?;
                 match (&**expr, to.element()) {
                     (Expr::Array(array), Some(element)) if !is_try => {
@@ -77,16 +67,11 @@ impl Binder<'_> {
             } => self.bind_logical_op(Kind::Not, "NOT", &[expr]),
             Expr::UnaryOp { op, expr } => match signed_number(expression) {
                 Some(text) => self.number_literal(&text),
-                None => match self.bind_expr(expr)? {
-                    value if *op == UnaryOperator::Plus && matches!(value.of.category(), 'D' | 'T') => Ok(value),
-                    value => self.bind_call(&op.to_string(), vec![value]),
-                },
+                None => self.bind_call_with_exprs(&op.to_string(), &[expr]),
             },
             Expr::BinaryOp { left, op, right } => match op {
                 BinaryOperator::And => self.bind_logical_op(Kind::And, "AND", &[left, right]),
                 BinaryOperator::Or => self.bind_logical_op(Kind::Or, "OR", &[left, right]),
-                BinaryOperator::Xor => self.bind_call_with_exprs("#", &[left, right]),
-                BinaryOperator::Spaceship => self.bind_not_distinct(left, right),
                 _ => {
                     let left = self.bind_row(left)?;
                     let right = match &**right {
@@ -302,11 +287,6 @@ impl Binder<'_> {
         Ok(match value.kind {
             // Leave the parameter untyped, because a later use may determine its type.
             Kind::Parameter(number) => Scalar::boolean(self.parameters[number].bytes.is_none() != negated),
-            // Unlike a row, a struct of NULLs is not NULL.
-            _ if self.is_struct(value.of) => self.negate_if(
-                negated,
-                Scalar::predicate(Kind::NotDistinct, [Scalar::null(value.of), value]),
-            ),
             _ => self.build_and_fold(Type::Bool, Kind::IsNull { negated }, [value]),
         })
     }
@@ -356,9 +336,6 @@ impl Binder<'_> {
                     Some(operand) => this
                         .clone_within_budget(operand)
                         .and_then(|operand| this.bind_operator("=", operand, condition))?,
-                    None if this.is_datafusion() && condition.of.category() == 'N' => {
-                        this.convert(condition, Type::Bool)?
-                    }
                     None => this.require_boolean(condition, "CASE/WHEN")?,
                 });
                 results.push(this.bind_expr(&branch.result)?);

@@ -1,16 +1,14 @@
 //! Binds `FROM`: tables, subqueries, functions and joins.
 
 use datafusion::logical_expr::JoinType;
-use datafusion::sql::sqlparser::ast::{
-    Expr, Ident, JoinConstraint, JoinOperator, TableAlias, TableFactor, TableWithJoins,
-};
+use datafusion::sql::sqlparser::ast::{Ident, JoinConstraint, JoinOperator, TableAlias, TableFactor, TableWithJoins};
 use values::Type;
 
 use super::call::positional_argument;
 use super::names::{self, normalize_ident};
 use super::scope::{NamedColumn, Scope, find_column_in};
 use super::{Binder, Table, invalid, reject_clauses, unsupported};
-use crate::tree::{Comparison, Kind, Mode, Op, Relation, Scalar, SortDirection, Subquery};
+use crate::tree::{Kind, Mode, Op, Relation, Scalar, Subquery};
 use crate::{Fault, Result};
 
 pub(super) type FromItem = (Relation, Scope);
@@ -23,7 +21,7 @@ impl Binder<'_> {
         let mut left = self.bind_table_with_joins(first, &Scope::default())?;
         for item in others {
             let right = self.bind_table_with_joins(item, &left.1)?;
-            left = self.bind_join(left, right, JoinType::Inner, &JoinConstraint::None, None)?;
+            left = self.bind_join(left, right, JoinType::Inner, &JoinConstraint::None)?;
         }
         Ok(left)
     }
@@ -38,36 +36,27 @@ impl Binder<'_> {
                 JoinOperator::Left(constraint) | JoinOperator::LeftOuter(constraint) => (JoinType::Left, constraint),
                 JoinOperator::Right(constraint) | JoinOperator::RightOuter(constraint) => (JoinType::Right, constraint),
                 JoinOperator::FullOuter(constraint) => (JoinType::Full, constraint),
-                JoinOperator::LeftSemi(constraint) | JoinOperator::RightSemi(constraint) => {
-                    (JoinType::LeftSemi, constraint)
+                JoinOperator::LeftSemi(_)
+                | JoinOperator::RightSemi(_)
+                | JoinOperator::LeftAnti(_)
+                | JoinOperator::RightAnti(_) => {
+                    return Err(
+                        Fault::Unsupported.because("SEMI and ANTI joins are not supported; use WHERE [NOT] EXISTS")
+                    );
                 }
-                JoinOperator::LeftAnti(constraint) | JoinOperator::RightAnti(constraint) => {
-                    (JoinType::LeftAnti, constraint)
+                JoinOperator::AsOf { .. } => {
+                    return Err(
+                        Fault::Unsupported.because("ASOF JOIN is not supported; use LATERAL with ORDER BY and LIMIT 1")
+                    );
                 }
-                JoinOperator::AsOf { constraint, .. } => (JoinType::Left, constraint),
                 _ => return Err(unsupported(join.to_string().trim())),
             };
-            if *constraint == JoinConstraint::None
-                && kind != JoinType::Inner
-                && !matches!(join.join_operator, JoinOperator::AsOf { .. })
-            {
-                return Err(Fault::Syntax.because("syntax error: JOIN requires ON or USING"));
+            if *constraint == JoinConstraint::None && !matches!(join.join_operator, JoinOperator::CrossJoin(_)) {
+                return Err(Fault::Syntax.because("syntax error: JOIN requires ON or USING, unless it is a CROSS JOIN"));
             }
             let right =
                 self.bind_table_factor(&join.relation, &merge_scopes(lateral_scope.clone(), left.1.clone())?)?;
-            left = match &join.join_operator {
-                JoinOperator::RightSemi(_) | JoinOperator::RightAnti(_) => {
-                    reject_clauses([(
-                        right.0.outer_columns().keys().any(|id| left.0.has_column(*id)),
-                        "a LATERAL reference in a right join",
-                    )])?;
-                    self.bind_join(right, left, kind, constraint, None)?
-                }
-                JoinOperator::AsOf { match_condition, .. } => {
-                    self.bind_join(left, right, kind, constraint, Some(match_condition))?
-                }
-                _ => self.bind_join(left, right, kind, constraint, None)?,
-            };
+            left = self.bind_join(left, right, kind, constraint)?;
         }
         Ok(left)
     }
@@ -87,7 +76,7 @@ impl Binder<'_> {
                 version: None,
                 with_ordinality: false,
                 ..
-            } if with_hints.is_empty() || self.is_datafusion() => {
+            } if with_hints.is_empty() => {
                 let name = names::table_name(&names::parts(name));
                 let common = if name.schema.is_none() {
                     self.inline_cte(&name.name)?
@@ -183,10 +172,9 @@ impl Binder<'_> {
         mut right: FromItem,
         kind: JoinType,
         constraint: &JoinConstraint,
-        as_of: Option<&Expr>,
     ) -> Result<FromItem> {
-        let (left_scope, left_ranges) = (left.1.clone(), left.1.ranges.len());
-        let is_lateral = as_of.is_some() || right.0.outer_columns().keys().any(|id| left.0.has_column(*id));
+        let left_ranges = left.1.ranges.len();
+        let is_lateral = right.0.outer_columns().keys().any(|id| left.0.has_column(*id));
         if matches!(kind, JoinType::Right | JoinType::Full) {
             left = self.add_outer_join_marker(left);
         }
@@ -237,19 +225,10 @@ impl Binder<'_> {
         }
         let on = Scalar::conjunction(conditions);
         match kind {
-            JoinType::LeftSemi | JoinType::LeftAnti if !is_lateral => Ok((left.0.join(right.0, kind, on), left_scope)),
             _ if !is_lateral => Ok((left.0.join(right.0, kind, on), scope)),
             JoinType::Inner => Ok((self.lateral_join(left.0, right.0, false).0.filter(on), scope)),
             JoinType::Left => {
-                let matches = match as_of {
-                    Some(condition) => asof_match(
-                        right.0,
-                        on,
-                        self.in_scope(&mut scope, |this| this.bind_per_row_expr(condition, "MATCH_CONDITION"))?,
-                    )?,
-                    None => right.0.filter(on),
-                };
-                let (relation, is_present) = self.lateral_join(left.0, matches, true);
+                let (relation, is_present) = self.lateral_join(left.0, right.0.filter(on), true);
                 let marked = scope.ranges[left_ranges..]
                     .iter_mut()
                     .filter(|range| range.is_present.as_constant().is_some());
@@ -296,35 +275,6 @@ impl Binder<'_> {
             is_present(number.to_scalar()),
         )
     }
-}
-
-/// Selects the right row of an `ASOF JOIN`: the closest row that satisfies the comparison.
-fn asof_match(right: Relation, on: Scalar, comparison: Scalar) -> Result<Relation> {
-    let is_right = |side: &Scalar| side.columns().iter().any(|id| right.has_column(*id));
-    let is_descending = match (
-        &comparison.kind,
-        &comparison.operands.iter().map(is_right).collect::<Vec<_>>()[..],
-    ) {
-        (Kind::Compare(Comparison::Greater | Comparison::GreaterOrEqual), [false, true]) => true,
-        (Kind::Compare(Comparison::Less | Comparison::LessOrEqual), [false, true]) => false,
-        _ => {
-            return Err(invalid(
-                "42P10",
-                "MATCH_CONDITION must compare a left value with a right one by <, <=, > or >=",
-            ));
-        }
-    };
-    let (key, order) = (
-        comparison.operands[1].clone(),
-        SortDirection {
-            is_descending,
-            nulls_first: false,
-        },
-    );
-    let sorted = right
-        .filter(Scalar::conjunction([on, comparison]))
-        .apply_op(Op::Sort(vec![order]), vec![key], &[]);
-    Ok(sorted.apply_op(Op::Limit, [0, 1].map(|it| Scalar::constant(Type::Int8, it)).into(), &[]))
 }
 
 fn new_from_item(relation: Relation, names: Vec<String>, name: String, alias: Option<&TableAlias>) -> Result<FromItem> {
@@ -384,7 +334,6 @@ fn merge_scopes(mut left: Scope, right: Scope) -> Result<Scope> {
     }
     left.ranges.extend(right.ranges);
     left.columns.extend(right.columns);
-    left.fallbacks.extend(right.fallbacks);
     Ok(left)
 }
 

@@ -5,7 +5,7 @@ use values::Type;
 
 use super::from::{FromItem, aliased_scope};
 use super::names::{self, normalize_ident};
-use super::scope::{NamedColumn, Scope};
+use super::scope::NamedColumn;
 use super::{Binder, reject_clauses, unsupported};
 use crate::tree::{Kind, Relation, Scalar};
 use crate::{Fault, Result};
@@ -23,14 +23,11 @@ impl Binder<'_> {
             .map(|argument| self.bind_per_row_expr(argument, "functions in FROM"))
             .collect::<Result<Vec<_>>>()?;
         let mut alias = alias.cloned();
-        let (is_series, mut excluded) = (matches!(name, "generate_series" | "range"), None);
         let results = match name {
-            _ if is_series && self.is_datafusion() => {
-                let series = self
-                    .series_arguments(arguments)
-                    .and_then(|it| self.bind_call("generate_series", it))?;
-                excluded = (name == "range").then(|| series.operands[1].clone());
-                vec![series]
+            "range" => {
+                return Err(
+                    Fault::Unsupported.because("range is not supported; use generate_series, which includes its end")
+                );
             }
             "json_to_record" | "jsonb_to_record" | "json_to_recordset" | "jsonb_to_recordset" => {
                 let definitions = alias.iter_mut().flat_map(|alias| &mut alias.columns);
@@ -99,25 +96,11 @@ impl Binder<'_> {
             )])?;
             relation = relation.append_columns(computed);
         }
-        if let Some(end) = excluded {
-            relation = relation.filter(self.bind_operator("<>", columns[0].value.clone(), end)?);
-        }
-        // DataFusion calls the column of a series `value`. Each dialect accepts the other's name as a fallback.
-        let mut fallbacks = Vec::from_iter(is_series.then(|| NamedColumn {
-            name: "value".to_owned(),
-            ..columns[0].clone()
-        }));
-        if is_series && self.is_datafusion() {
-            std::mem::swap(&mut columns[0], &mut fallbacks[0]);
-        }
         columns.extend(has_ordinality.then(|| NamedColumn {
             name: "ordinality".to_owned(),
             value: number,
         }));
-        let mut scope = Scope {
-            fallbacks,
-            ..aliased_scope(columns, name.to_owned(), alias)?
-        };
+        let mut scope = aliased_scope(columns, name.to_owned(), alias)?;
         scope.ranges[0].is_scalar = is_scalar;
         Ok((relation, scope))
     }

@@ -29,12 +29,6 @@ impl Grouping {
         let key = self.keys.iter().position(|(_, key)| key.kind == Kind::Column(id));
         key.is_some_and(|key| self.sets.iter().all(|set| set.contains(&key)))
     }
-
-    pub(super) fn any_key_uses(&self, column: &Scalar) -> bool {
-        self.keys
-            .iter()
-            .any(|(_, key)| key.contains(|kind| *kind == column.kind))
-    }
 }
 
 impl Binder<'_> {
@@ -106,10 +100,7 @@ impl Binder<'_> {
             (Expr::Identifier(name), Some(scope)) => {
                 let name = std::slice::from_ref(name);
                 let is_output = outputs.iter().any(|output| output.name == normalize_ident(&name[0]));
-                match find_column_in(&scope.columns, name, is_output) {
-                    Err(_) if is_output && self.is_datafusion() => false,
-                    found => found?.is_some(),
-                }
+                find_column_in(&scope.columns, name, is_output)?.is_some()
             }
             _ => false,
         };
@@ -244,19 +235,6 @@ impl Binder<'_> {
                 );
                 *scalar = self.extract_call(&call, &mut grouping.calls);
             }
-            Kind::Column(id)
-                if self.is_datafusion()
-                    && grouping.sets.len() == 1
-                    && is_functionally_dependent(
-                        input,
-                        id,
-                        &grouping.keys.iter().map(|(_, key)| key.clone()).collect::<Vec<_>>(),
-                    ) =>
-            {
-                let key = self.add_key(grouping, scalar.clone())?;
-                grouping.sets[0].push(key);
-                *scalar = grouping.keys[key].0.to_scalar();
-            }
             Kind::Column(id) if input.has_column(id) => {
                 let mut columns = self
                     .scopes
@@ -345,32 +323,4 @@ fn in_grouping_sets(set: Column, sets: &[Vec<usize>], test: impl Fn(&[usize]) ->
         .map(|(_, number)| Value::Int(number));
     let numbers = Scalar::constant(Type::Array(&Type::Int4), numbers.collect::<Vec<_>>());
     Scalar::predicate(Kind::In(Some(Default::default())), [set.to_scalar(), numbers])
-}
-
-/// Whether column `id` comes from a grouped subquery whose grouping keys are all in `keys`.
-fn is_functionally_dependent(relation: &Relation, id: ColumnId, keys: &[Scalar]) -> bool {
-    let mut computed = relation.columns.iter().zip(&relation.scalars);
-    match relation.op {
-        _ if !relation.has_column(id) => false,
-        Op::Aggregate => {
-            computed.all(|(column, scalar)| scalar.kind.is_aggregate() || keys.contains(&column.to_scalar()))
-        }
-        Op::Project => {
-            let keys = computed
-                .clone()
-                .filter(|(column, _)| keys.contains(&column.to_scalar()));
-            let keys: Vec<_> = keys.map(|(_, scalar)| scalar.clone()).collect();
-            computed.any(|(column, scalar)| match scalar.kind {
-                Kind::Column(source) if column.id == id => {
-                    is_functionally_dependent(&relation.inputs[0], source, &keys)
-                }
-                _ => false,
-            })
-        }
-        Op::Union | Op::Recursive { .. } => false,
-        _ => relation
-            .inputs
-            .iter()
-            .any(|input| is_functionally_dependent(input, id, keys)),
-    }
 }

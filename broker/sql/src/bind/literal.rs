@@ -38,9 +38,7 @@ impl Binder<'_> {
 
     pub(super) fn number_literal(&self, text: &str) -> Result<Scalar> {
         Ok(match text.parse::<i64>() {
-            Ok(number) if i32::try_from(number).is_ok() && !self.is_datafusion() => {
-                Scalar::constant(Type::Int4, number)
-            }
+            Ok(number) if i32::try_from(number).is_ok() => Scalar::constant(Type::Int4, number),
             Ok(number) => Scalar::constant(Type::Int8, number),
             Err(_) => Scalar::constant(Type::Numeric, Numeric::parse(text)?),
         })

@@ -1,14 +1,13 @@
 //! Binds a parsed query: resolves its names, types and overloads as PostgreSQL does, and builds its [tree](crate::tree).
 //!
 //! Invariant: unhandled syntax is an error, never ignored. Binding does no I/O: it asks the caller to open each missing
-//! table. [`extensions`] and [`dialect`] cover queries that Weir accepts and PostgreSQL rejects.
+//! table. [`extensions`] covers queries that Weir accepts and PostgreSQL rejects.
 
 mod access;
 mod aggregate;
 mod call;
 mod coerce;
 mod compare;
-mod dialect;
 mod expression;
 mod extensions;
 mod from;
@@ -17,6 +16,7 @@ mod group;
 mod literal;
 mod names;
 mod query;
+mod replacements;
 mod scope;
 mod select;
 mod semi_join;
@@ -28,7 +28,6 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fmt::Display;
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::DataType;
 use datafusion::catalog::TableProvider;
 use datafusion::sql::sqlparser::ast;
 use values::Type;
@@ -38,7 +37,6 @@ use crate::read::{HiddenField, TextOrder, TopicTable};
 use crate::statement::Parameter;
 use crate::tree::{Column, ColumnId, Kind, Relation, Scalar};
 use crate::{Error, Fault, Result};
-pub(crate) use dialect::{Dialect, is_int4_overflow};
 use query::BoundCte;
 use scope::Scope;
 use topic::Origin;
@@ -70,7 +68,6 @@ pub(crate) enum Table {
 /// What binding has found out, whether or not it succeeded.
 #[derive(Default)]
 pub(crate) struct Trace {
-    pub(crate) bound_expressions: usize,
     /// Whether the query's meaning depends on fields that it does not name, as with `*`.
     pub(crate) needs_all_fields: bool,
     /// Whether an undeclared field could be a better match for a name, even in a strict table.
@@ -89,8 +86,6 @@ pub(crate) struct BoundQuery {
     pub(crate) type_names: Vec<String>,
     pub(crate) warnings: Vec<String>,
     pub(crate) parameter_types: Vec<Type>,
-    /// Whether a constant expression overflowed a 32-bit integer during binding.
-    pub(crate) overflows: bool,
 }
 
 pub(crate) enum BindOutcome {
@@ -100,7 +95,6 @@ pub(crate) enum BindOutcome {
 }
 
 struct Binder<'a> {
-    dialect: Dialect,
     runtime: &'a Arc<Runtime>,
     tables: &'a HashMap<TableName, Table>,
     missing: Option<TableName>,
@@ -113,10 +107,6 @@ struct Binder<'a> {
     pending_ctes: Vec<(String, usize)>,
     /// The fields of columns of type `record`.
     record_fields: HashMap<ColumnId, RecordFields>,
-    /// The Arrow types of computed columns. Only DataFusion's dialect uses them.
-    arrow_types: HashMap<ColumnId, DataType>,
-    has_structs: bool,
-    overflows: bool,
     /// The columns that are, or are copies of, columns of topics.
     origins: HashMap<ColumnId, Origin<'a>>,
     /// The references to them so far, in order.
@@ -133,14 +123,12 @@ struct Binder<'a> {
 
 pub(crate) fn bind(
     query: &ast::Query,
-    dialect: Dialect,
     parameters: &[Parameter],
     tables: &HashMap<TableName, Table>,
     runtime: &Arc<Runtime>,
     trace: &mut Trace,
 ) -> Result<BindOutcome> {
     let mut binder = Binder {
-        dialect,
         runtime,
         tables,
         missing: None,
@@ -150,9 +138,6 @@ pub(crate) fn bind(
         ctes: Vec::new(),
         pending_ctes: Vec::new(),
         record_fields: HashMap::new(),
-        arrow_types: HashMap::new(),
-        has_structs: false,
-        overflows: false,
         next_id: 0,
         origins: HashMap::new(),
         references: Vec::new(),
@@ -170,15 +155,7 @@ pub(crate) fn bind(
     if let Some(field) = binder.ambiguous.first() {
         return Err(invalid("42702", &field.message));
     }
-    let (mut relation, names) = result?;
-    if binder.has_structs {
-        let columns = relation
-            .columns
-            .iter()
-            .map(|it| binder.format_struct(it.to_scalar()))
-            .collect();
-        relation = binder.project(relation, columns);
-    }
+    let (relation, names) = result?;
     assert!(
         relation.outer_columns().is_empty(),
         "the query uses a column that it does not produce"
@@ -200,7 +177,6 @@ pub(crate) fn bind(
         type_names,
         warnings: binder.warnings.into_iter().map(str::to_owned).collect(),
         parameter_types,
-        overflows: binder.overflows,
     }))
 }
 
@@ -219,9 +195,6 @@ impl Binder<'_> {
         self.text_orders.insert(column.id, self.text_order(&scalar));
         if let Some(fields) = self.fields_of(&scalar) {
             self.record_fields.insert(column.id, fields);
-        }
-        if self.is_datafusion() {
-            self.arrow_types.insert(column.id, self.arrow_type(&scalar));
         }
         (column, scalar)
     }
@@ -274,10 +247,7 @@ impl Binder<'_> {
             && self.constant_bytes < MAX_CONSTANT_BYTES
             && !scalar.contains(|kind| kind.returns_set() || kind.is_aggregate() || kind.is_window())
             && !scalar.is_volatile()
-            && let Ok(value) = self
-                .runtime
-                .eval_constant(&scalar)
-                .inspect_err(|error| self.overflows |= is_int4_overflow(error))
+            && let Ok(value) = self.runtime.eval_constant(&scalar)
         {
             self.constant_bytes += value.size();
             if self.constant_bytes < MAX_CONSTANT_BYTES {

@@ -5,7 +5,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 use values::Type;
 
-use super::{TableName, extensions, invalid};
+use super::{TableName, invalid};
 use crate::Result;
 
 const SCHEMAS: [&str; 2] = ["public", "information_schema"];
@@ -42,12 +42,7 @@ pub(super) fn table_name(path: &[Ident]) -> TableName {
 
 /// A type and its modifiers.
 pub(super) fn data_type(data_type: &DataType) -> Result<(Type, Vec<i64>)> {
-    let written = data_type
-        .to_string()
-        .to_lowercase()
-        .replace(" array", "[]")
-        .replace("(max)", "")
-        .replace(" characters)", ")");
+    let written = data_type.to_string().to_lowercase().replace(" array", "[]");
     let unknown = || invalid("42704", format!("type {written} does not exist, or is not supported"));
     let (element, is_array) = written
         .split_once('[')
@@ -79,11 +74,10 @@ pub(super) fn data_type(data_type: &DataType) -> Result<(Type, Vec<i64>)> {
         }
         _ => Type::by_name(&name)
             .or(Type::by_name(name.trim_matches('"')))
-            .or(extensions::type_alias(&name))
             .ok_or_else(unknown)?,
     };
     // A display width, as in `int(11)`.
-    if of.is_integer() || name == "string" {
+    if of.is_integer() {
         modifiers.clear();
     }
     Ok((if is_array { of.array().ok_or_else(unknown)? } else { of }, modifiers))

@@ -9,7 +9,7 @@ use super::from::apply_column_aliases;
 use super::names::normalize_ident;
 use super::scope::{NamedColumn, Scope};
 use super::select::distinct;
-use super::{Binder, MAX_COLUMNS, invalid, reject_clauses, unsupported};
+use super::{Binder, invalid, reject_clauses, unsupported};
 use crate::tree::{AggregateCall, AggregateImpl, Column, Kind, Op, Relation, Scalar, compares_natively};
 use crate::{Fault, Result};
 
@@ -191,15 +191,8 @@ impl Binder<'_> {
                 set_quantifier,
                 right,
             } => {
-                let (mut left, mut right) = (self.bind_query_body(left)?, self.bind_query_body(right)?);
-                let is_all = match set_quantifier {
-                    SetQuantifier::ByName | SetQuantifier::DistinctByName | SetQuantifier::AllByName => {
-                        align_by_name(&mut left.columns, &mut right.columns)?;
-                        *set_quantifier == SetQuantifier::AllByName
-                    }
-                    other => keeps_duplicates(*other)?,
-                };
-                self.bind_set_operation(*op, is_all, left, right)
+                let (left, right) = (self.bind_query_body(left)?, self.bind_query_body(right)?);
+                self.bind_set_operation(*op, keeps_duplicates(*set_quantifier)?, left, right)
             }
             SetExpr::Table(_) => Err(unsupported("TABLE inside a query")),
             _ => Err(Fault::ReadOnly.because("the query would write, but SQL is read-only")),
@@ -374,16 +367,7 @@ impl Binder<'_> {
                 "a recursive query must use itself once, and not within a subquery",
             ));
         }
-        // For DataFusion, `1.0` is a float.
-        let fits = |(found, first): (&Type, &Type)| {
-            found == first || (self.is_datafusion() && (*found, *first) == (Type::Float8, Type::Numeric))
-        };
-        if !self
-            .common_column_types(SetOperator::Union, &seed, &step)?
-            .iter()
-            .zip(&types)
-            .all(fits)
-        {
+        if self.common_column_types(SetOperator::Union, &seed, &step)? != types {
             return Err(invalid(
                 "42804",
                 "the types of a recursive query differ from those of its first term; cast that term",
@@ -442,24 +426,5 @@ fn keeps_duplicates(quantifier: SetQuantifier) -> Result<bool> {
         SetQuantifier::All => Ok(true),
         SetQuantifier::Distinct | SetQuantifier::None => Ok(false),
         other => Err(unsupported(other)),
-    }
-}
-
-/// Gives both sides of `UNION BY NAME` the same columns, filling missing columns with NULL.
-fn align_by_name(left: &mut Vec<NamedColumn>, right: &mut Vec<NamedColumn>) -> Result<()> {
-    let null = |like: &NamedColumn| NamedColumn {
-        name: like.name.clone(),
-        value: Scalar::null(Type::Unknown),
-    };
-    let mut others = std::mem::take(right);
-    for column in &*left {
-        let at = others.iter().position(|it| it.name == column.name);
-        right.push(at.map_or_else(|| null(column), |at| others.remove(at)));
-    }
-    left.extend(others.iter().map(null));
-    right.extend(others);
-    match left.len() <= MAX_COLUMNS {
-        true => Ok(()),
-        false => Err(Fault::TooLarge.because(format!("the query exceeds {MAX_COLUMNS} columns"))),
     }
 }

@@ -10,9 +10,6 @@ use super::{Binder, invalid};
 use crate::tree::{Kind, Mode, Scalar};
 use crate::{Fault, Result};
 
-/// The maximum number of parts in a dotted name: table, column and nested struct fields.
-const MAX_PATH_LENGTH: usize = 16;
-
 #[derive(Debug, Clone)]
 pub(super) struct NamedColumn {
     pub(super) name: String,
@@ -172,29 +169,14 @@ impl Binder<'_> {
             self.trace.has_uncertain_name = true;
             return self.bind_whole_row(path);
         }
-        let (table, name) = path.split_at(path.len() - 1);
-        let range = self.resolve_table(table).ok().filter(|_| !table.is_empty());
-        let is_candidate = |it: &&NamedColumn| {
-            table.is_empty() || range.is_some_and(|range| range.is_scalar && range.columns[0].value == it.value)
-        };
-        let fallbacks: Vec<_> = self
+        let fallbacks = self
             .scopes
             .last()
-            .iter()
-            .flat_map(|scope| &scope.fallbacks)
-            .filter(is_candidate)
-            .cloned()
-            .collect();
-        if let Some(fallback) = find_column_in(&fallbacks, name, false)? {
+            .filter(|_| path.len() == 1)
+            .map_or(&[][..], |it| &it.fallbacks[..]);
+        if let Some(fallback) = find_column_in(fallbacks, path, false)?.cloned() {
             self.trace.has_uncertain_name = true;
             return self.clone_within_budget(&fallback.value);
-        }
-        if self.has_structs
-            && !table.is_empty()
-            && path.len() <= MAX_PATH_LENGTH
-            && let Ok(record) = self.resolve_name(table)
-        {
-            return self.bind_field_access(record, &normalize_ident(&name[0]));
         }
         let name = path.iter().map(normalize_ident).collect::<Vec<_>>().join(".");
         let advice = "To read a field that the sampled rows lack, use value ->> 'NAME'.";

@@ -94,29 +94,7 @@ impl Binder<'_> {
         }
         self.current_scope().fallbacks.extend(outputs.iter().cloned());
         let grouping = self.bind_group_by(&select.group_by, &outputs)?;
-        // In DataFusion's `sum(n) AS n … ORDER BY abs(n)`, the alias hides an ungrouped column.
-        let inputs = if self.is_datafusion() {
-            self.current_scope().columns.clone()
-        } else {
-            Vec::new()
-        };
-        let hides = |output: &&NamedColumn| {
-            output.value.contains(Kind::is_aggregate)
-                && inputs
-                    .iter()
-                    .any(|it| it.name == output.name && !grouping.any_key_uses(&it.value))
-        };
-        let mut aliases = Scope {
-            columns: outputs.iter().filter(hides).cloned().collect(),
-            ..Scope::default()
-        };
-        let aliased = (!aliases.columns.is_empty()).then(|| {
-            self.in_scope(&mut aliases, |this| this.bind_order_by(order, &outputs))
-                .ok()
-        });
-        let (sort_keys, directions) = aliased
-            .flatten()
-            .map_or_else(|| self.bind_order_by(order, &outputs), Ok)?;
+        let (sort_keys, directions) = self.bind_order_by(order, &outputs)?;
         let on = if let Some(Distinct::On(keys)) = &select.distinct {
             &keys[..]
         } else {
@@ -137,7 +115,7 @@ impl Binder<'_> {
                 "window and set-returning functions are not allowed in HAVING",
             ));
         }
-        if is_distinct && !sort_keys.iter().all(|key| self.is_in_select_list(key, &outputs)) {
+        if is_distinct && !sort_keys.iter().all(|key| outputs.iter().any(|it| it.value == *key)) {
             return Err(invalid(
                 "42P10",
                 "for SELECT DISTINCT, ORDER BY expressions must appear in select list",
@@ -174,19 +152,6 @@ impl Binder<'_> {
             .filter(computed.qualify.clone());
         relation = self.expand_set_returning_calls(relation, &mut computed.all_exprs_mut());
         self.finish_select(relation, computed, directions, is_distinct)
-    }
-
-    /// Whether `key` is in the select list or, in DataFusion's dialect, is computed from it.
-    fn is_in_select_list(&self, key: &Scalar, outputs: &[NamedColumn]) -> bool {
-        let is_computed = !(matches!(key.kind, Kind::Column(_))
-            || key.kind.is_aggregate()
-            || key.kind.is_window()
-            || key.kind.returns_set()
-            || key.is_volatile());
-        outputs.iter().any(|output| output.value == *key)
-            || (self.is_datafusion()
-                && is_computed
-                && key.operands.iter().all(|it| self.is_in_select_list(it, outputs)))
     }
 
     /// Computes the outputs, then applies `DISTINCT` and sorts.
@@ -365,9 +330,6 @@ impl Binder<'_> {
             Expr::Value(literal) if !matches!(literal.value, ast::Value::Placeholder(_) | ast::Value::Boolean(_)) => {
                 let constant = self.bind_expr(key)?;
                 let Some(Value::Int(position)) = constant.as_constant() else {
-                    if self.is_datafusion() {
-                        return Ok(constant);
-                    }
                     return Err(Fault::Syntax.because(format!("non-integer constant in {clause}")));
                 };
                 let output = usize::try_from(position - 1).ok().and_then(|at| outputs.get(at));

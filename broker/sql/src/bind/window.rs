@@ -73,7 +73,7 @@ impl Binder<'_> {
         let FunctionArguments::List(list) = &function.args else {
             return Err(unsupported(function));
         };
-        if is_aggregate(name) && !name.ends_with("t_value") {
+        if is_aggregate(name) {
             let (of, mut call, operands) = self.bind_aggregate_parts(name, function)?;
             // In a window, DataFusion's `min` and `max` handle floats correctly, and do not rescan sliding frames.
             match (name, of) {
@@ -115,10 +115,9 @@ impl Binder<'_> {
                     .and_then(|value| over.build_udwf_call(value.of, function, &[value]))
             }
             ("nth_value", [value, position]) => {
-                let is_from_end = self.is_datafusion() && matches!(position.as_constant(), Some(Value::Int(..0)));
                 let arguments = [
                     self.coerce_unknown_to_text(value.clone())?,
-                    self.constant_int(name, position, if is_from_end { i32::MIN.into() } else { 1 })?,
+                    self.constant_int(name, position, 1)?,
                 ];
                 over.build_udwf_call(arguments[0].of, nth_value::nth_value_udwf(), &arguments)
             }

@@ -51,7 +51,6 @@ impl<'a> Evaluator<'a> {
             Kind::Column(id) => (self.column)(*id, scalar.of)?,
             Kind::Constant(value) => value.clone(),
             Kind::Function(overload) => self.eval_call(overload, scalar)?,
-            Kind::Library(call) => call.invoke(&self.eval_all(operands)?, scalar, session)?,
             Kind::Cast(modifiers) => {
                 let value = values::cast(&*self.eval_cow(&operands[0])?, operands[0].of, scalar.of, session)?;
                 self.check_size(values::apply_modifiers(value, scalar.of, modifiers, session)?)?

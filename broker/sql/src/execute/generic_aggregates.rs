@@ -1,4 +1,4 @@
-//! Aggregates that accept any type: `min`, `max`, `first_value`, `last_value` and `count`.
+//! Aggregates that accept any type: `min`, `max`, `any_value` and `count`.
 
 use std::cmp::Ordering;
 
@@ -11,12 +11,8 @@ pub(crate) static MIN: Aggregate = Aggregate::new("min", ANY_ELEMENT_ARGS, Type:
 pub(crate) static MAX: Aggregate = Aggregate::new("max", ANY_ELEMENT_ARGS, Type::AnyElement, || {
     keep_one_accumulator(|order| order.is_ge())
 });
-pub(crate) static FIRST: Aggregate = Aggregate::new("first_value", ANY_ELEMENT_ARGS, Type::AnyElement, || {
+pub(crate) static FIRST: Aggregate = Aggregate::new("any_value", ANY_ELEMENT_ARGS, Type::AnyElement, || {
     keep_one_accumulator(|_| false)
-})
-.strict_in(0);
-pub(crate) static LAST: Aggregate = Aggregate::new("last_value", ANY_ELEMENT_ARGS, Type::AnyElement, || {
-    keep_one_accumulator(|_| true)
 })
 .strict_in(0);
 

@@ -95,8 +95,8 @@ impl Lowering<'_> {
             Kind::Function(call) => call.function.is_volatile || call.function.returns_set,
             _ => matches!(kind, Kind::Subquery(_) | Kind::Zip),
         };
-        let is_constant = !scalar.contains(varies)
-            && (matches!(scalar.kind, Kind::Constant(_) | Kind::Library(_)) || scalar.has_columns());
+        let is_constant =
+            !scalar.contains(varies) && (matches!(scalar.kind, Kind::Constant(_)) || scalar.has_columns());
         is_constant.then(|| self.runtime.eval_with_parameters(scalar, &self.parameters).ok())?
     }
 

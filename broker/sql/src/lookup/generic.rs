@@ -110,7 +110,7 @@ fn make_reusable(scalar: &mut Scalar, depth: usize) -> bool {
         }
         // The binder makes a constant of `current_timestamp`.
         Kind::Constant(_) => scalar.of.category() != 'D',
-        Kind::Library(_) | Kind::Subquery(_) => false,
+        Kind::Subquery(_) => false,
         _ => true,
     };
     is_reusable && depth < MAX_DEPTH && scalar.operands.iter_mut().all(|it| make_reusable(it, depth + 1))

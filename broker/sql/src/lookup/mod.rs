@@ -101,7 +101,7 @@ impl Lookup {
             Some(read) => read_rows(read, &values, runtime).await?,
             None => Some(Vec::new()),
         };
-        // An error here need not be the query's: DataFusion reorders conditions, and an overflow changes the dialect.
+        // An error here need not be the query's: DataFusion reorders conditions.
         Ok(rows.and_then(|rows| self.interpret(&rows, &values, runtime, format).ok()))
     }
 

@@ -14,8 +14,6 @@ use crate::statement::is_keyword;
 #[derive(Debug)]
 pub(super) struct Postgres {
     pub(super) base: PostgreSqlDialect,
-    /// Whether to also accept DataFusion syntax that conflicts with PostgreSQL's.
-    pub(super) is_extended: bool,
     pub(super) cancellation: Cancellation,
 }
 
@@ -74,11 +72,10 @@ impl Dialect for Postgres {
             token if is_keyword(token, "isnull") => Some(Ok(self.prec_value(Precedence::Is))),
             // These words are operators in other dialects, but column aliases in PostgreSQL.
             Token::Word(word)
-                if !self.is_extended
-                    && matches!(
-                        word.keyword,
-                        Keyword::XOR | Keyword::DIV | Keyword::MATCH | Keyword::MEMBER | Keyword::GLOB
-                    ) =>
+                if matches!(
+                    word.keyword,
+                    Keyword::XOR | Keyword::DIV | Keyword::MATCH | Keyword::MEMBER | Keyword::GLOB
+                ) =>
             {
                 Some(Ok(self.prec_unknown()))
             }
@@ -105,7 +102,6 @@ impl Dialect for Postgres {
             Token::PGSquareRoot => (UnaryOperator::PGSquareRoot, other),
             Token::PGCubeRoot => (UnaryOperator::PGCubeRoot, other),
             _ if is_keyword(first, "interval")
-                && !self.is_extended
                 && !matches!(
                     second,
                     Token::SingleQuotedString(_) | Token::Number(..) | Token::Placeholder(_)

@@ -11,7 +11,6 @@ use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use crate::bind::Dialect;
 use crate::cancellation::Cancellation;
 use crate::{Error, Fault, Result};
 
@@ -33,14 +32,9 @@ pub(crate) struct NamesAndLiterals {
     depth: usize,
 }
 
-pub(crate) fn parse(
-    tokens: &[TokenWithSpan],
-    dialect: Dialect,
-    cancellation: &Cancellation,
-) -> Result<(Box<Query>, NamesAndLiterals)> {
+pub(crate) fn parse(tokens: &[TokenWithSpan], cancellation: &Cancellation) -> Result<(Box<Query>, NamesAndLiterals)> {
     let dialect = dialect::Postgres {
         base: PostgreSqlDialect {},
-        is_extended: dialect == Dialect::DataFusion,
         cancellation: cancellation.clone(),
     };
     let mut parser = Parser::new(&dialect)

@@ -10,7 +10,7 @@ use datafusion::logical_expr::{AggregateUDF, WindowFrame, WindowUDF};
 use values::{Aggregate, Function, Type, Value};
 
 use super::Subquery;
-use crate::execute::{DataFusionCall, SORT_TEXT};
+use crate::execute::SORT_TEXT;
 
 /// Identifies a column within a query.
 pub(crate) type ColumnId = usize;
@@ -31,7 +31,6 @@ pub(crate) enum Kind {
     /// A parameter whose type is still unknown. Binding replaces it with a constant, unless it is generic.
     Parameter(usize),
     Function(Overload),
-    Library(Arc<DataFusionCall>),
     /// A cast with the target type's modifiers, such as the length in `varchar(10)`.
     Cast(Vec<i64>),
     /// A cast that returns NULL on failure.

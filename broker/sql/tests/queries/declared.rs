@@ -85,7 +85,6 @@ async fn queries_on_inferred_types_survive_a_declaration() {
         "select value_, t.value_ + 1 from t where key = 'k0'",
         "select value_ from (select * from t) x",
         "select value ->> 'note', value_ from t",
-        "select id + id, value_ * value_ * value_ from t",
         "select (select min(note) from t) from (select 'outer' as note) o",
     ] {
         assert_eq!(
@@ -134,9 +133,6 @@ async fn registered_fields_stay_text_unless_the_query_needs_their_types() {
             json!([["a"]]),
         ),
         ("select encode(b, 'hex') from t", json!([["6869"]])),
-        // Only DataFusion's dialect accepts these.
-        ("select lpad(7, 2, '0'), b from t", json!([["07", "aGk="]])),
-        ("select lpad(7, 2, '0'), 'a' = any(tags) from t", json!([["07", true]])),
     ];
     check(&Arc::new(source), &cases).await;
 }

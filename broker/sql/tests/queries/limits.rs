@@ -9,7 +9,7 @@ use super::memory::BROKEN;
 use super::{LIMITS, Memory, rows, run};
 use sql::{Engine, Fault, Limits};
 
-const ENDLESS_QUERY: &str = "select max(value % 7) from generate_series(1, 9000000000000000000)";
+const ENDLESS_QUERY: &str = "select max(v % 7) from generate_series(1, 9000000000000000000) v";
 
 #[tokio::test]
 async fn rejects_writes_and_file_access() {
@@ -90,7 +90,7 @@ async fn failed_query_releases_its_permit_and_memory() {
         Engine::new(limits),
         Arc::new(Memory::default().table(BROKEN, "", ["{}"])),
     );
-    let many = "select count(distinct value * 7 % 99999989) from generate_series(1, 100000000)";
+    let many = "select count(distinct v * 7 % 99999989) from generate_series(1, 100000000) v";
     assert_eq!(run(&engine, &source, many).await.unwrap_err().fault, Fault::Memory);
     assert_eq!(
         run(&engine, &source, "table broken").await.unwrap_err().fault,
@@ -130,19 +130,15 @@ async fn function_results_and_window_rows_count_against_the_memory_limit() {
             Fault::Memory,
         ),
         (
-            "select max(lpad(value::text, 10000)) from generate_series(1, 9000)",
+            "select max(lpad(v::text, 10000)) from generate_series(1, 9000) v",
             Fault::Memory,
-        ),
-        (
-            "select levenshtein(repeat('a', 9000), repeat('b', 9000))",
-            Fault::TooLarge,
         ),
         (
             "select max(n) from (select count(*) over () as n from generate_series(1, 9000000)) q",
             Fault::Memory,
         ),
         (
-            "select max(n) from (select lag(value, 8000000) over () as n from generate_series(1, 9000000)) q",
+            "select max(n) from (select lag(v, 8000000) over () as n from generate_series(1, 9000000) v) q",
             Fault::Memory,
         ),
         (
@@ -170,14 +166,14 @@ async fn function_results_and_window_rows_count_against_the_memory_limit() {
         assert_eq!(run(&engine, &source, query).await.unwrap_err().fault, fault, "{query}");
     }
     // These could be large in theory, but their actual size fits.
-    let padded = "select max(length(lpad(value::text, 10000))) from generate_series(1, 9000)";
+    let padded = "select max(length(lpad(v::text, 10000))) from generate_series(1, 9000) v";
     assert_eq!(rows(&engine, &source, padded).await, json!([[10_000]]));
     assert_eq!(
         rows(&engine, &source, "select string_agg(s, '') over () from t").await,
         json!([["aaaaaaaa"]])
     );
     // Dropped values no longer count against the limit.
-    let many = "select max(length(value::text || 'aaaaaaaaaaaaaaaa')) from generate_series(1, 400000)";
+    let many = "select max(length(v::text || 'aaaaaaaaaaaaaaaa')) from generate_series(1, 400000) v";
     assert_eq!(rows(&engine, &source, many).await, json!([[22]]));
     let usual = "select s || 1, s || null, concat(s, null, true), concat_ws('-', 1, null, 2), concat_ws(null, s), \
                  replace(s, 'aaaa', 'b'), regexp_replace(s, 'a+', 'c'), lpad('7', 3, '0'), to_char(date '2024-03-05', '%d'), \
@@ -224,18 +220,13 @@ async fn long_join_releases_its_permit_on_disconnect() {
         Arc::new(Memory::default()),
     );
     let join = |rows: u64, rest: &str| {
-        format!(
-            "select max(a.value % 7 + b.value % 7) from generate_series(1, {rows}) a, generate_series(1, {rows}) b {rest}"
-        )
+        format!("select max(a % 7 + b % 7) from generate_series(1, {rows}) a, generate_series(1, {rows}) b {rest}")
     };
-    for rest in ["", "where a.value + b.value < 0"] {
+    for rest in ["", "where a + b < 0"] {
         let long = join(900_000, rest);
         let left = tokio::time::timeout(Duration::from_secs(1), run(&engine, &source, &long));
         assert!(left.await.is_err());
-        assert_eq!(
-            rows(&engine, &source, &join(5, "where a.value + b.value < 8")).await,
-            json!([[7]])
-        );
+        assert_eq!(rows(&engine, &source, &join(5, "where a + b < 8")).await, json!([[7]]));
     }
 }
 
@@ -247,7 +238,7 @@ async fn endless_subquery_stops_on_disconnect() {
     );
     for query in [
         format!("select ({ENDLESS_QUERY})"),
-        format!("select (select ({ENDLESS_QUERY} where value > g) + g) from generate_series(1, 2) g"),
+        format!("select (select ({ENDLESS_QUERY} where v > g) + g) from generate_series(1, 2) g"),
         "with recursive t (n) as (select 1 union all select n from t) select max(n) from t".to_owned(),
     ] {
         let left = tokio::time::timeout(Duration::from_millis(300), run(&engine, &source, &query));
@@ -268,7 +259,7 @@ async fn long_computations_stop_on_disconnect() {
             .map(|at| format!("select {at}"))
             .collect::<Vec<_>>()
             .join(" union "),
-        "select median(g) over (rows between current row and unbounded following) \
+        "select stddev(g) over (rows between current row and unbounded following) \
          from generate_series(1, 400000) g"
             .to_owned(),
         "select count(*) from generate_series(1, 200000) a \

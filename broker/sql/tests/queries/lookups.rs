@@ -47,7 +47,7 @@ async fn lookups_match_planned_scans() {
         "n = $1",
         "key = 'k' || $1",
         "id in ($1, 3)",
-        "id = $1::int + 1",
+        "id = $1::int + 1::bigint",
         "(n = $1 or n = 2)",
     ];
     let others = [
@@ -62,7 +62,7 @@ async fn lookups_match_planned_scans() {
         ("upper(s), total * 2, at", "order by n desc, id limit 2 offset 1"),
         ("count(*), sum(total), max(s), avg(n), sum(n)", ""),
         (
-            "coalesce(n, -1), n * 1000000000, at > '2026-03-01 01:30'",
+            "coalesce(n, -1), n::bigint * 1000000000, at > '2026-03-01 01:30'",
             "order by id limit $2",
         ),
     ];

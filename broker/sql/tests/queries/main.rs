@@ -3,6 +3,7 @@
 mod catalogs;
 mod client;
 mod declared;
+mod dialect;
 mod joins;
 mod kernels;
 mod limits;
@@ -10,7 +11,6 @@ mod lookups;
 mod memory;
 mod protocol;
 mod pushdown;
-mod released;
 mod results;
 mod spill;
 mod undeclared;

@@ -42,8 +42,6 @@ pub struct Options {
     pub extra_float_digits: Option<i32>,
     /// `DateStyle` has the order DMY or YMD. Dates that depend on the order are then rejected.
     pub has_other_date_order: bool,
-    /// Whether to accept unpadded base64, and Rust's syntax for regular expressions that PostgreSQL rejects.
-    pub accepts_extensions: bool,
 }
 
 impl Session {

@@ -91,17 +91,11 @@ fn encode(a: &[Value], call: &Call<'_>) -> Result<Value> {
     Ok(text.into())
 }
 
-fn decode(a: &[Value], call: &Call<'_>) -> Result<Value> {
+fn decode(a: &[Value], _: &Call<'_>) -> Result<Value> {
     let text = a[0].text();
     let bytes = match &*a[1].text().to_ascii_lowercase() {
         "hex" => from_hex(text),
         "escape" => from_escaped(text),
-        "base64"
-            if call.session.objects.options().accepts_extensions
-                && let Ok(bytes) = base64::prelude::BASE64_STANDARD_NO_PAD.decode(text) =>
-        {
-            Ok(bytes)
-        }
         "base64" => BASE64.decode(text.replace(SPACES, "")).map_err(|error| {
             match text.replace(SPACES, "").trim_end_matches('=').contains('=') {
                 true => Error::unsupported("base64 data after padding"),

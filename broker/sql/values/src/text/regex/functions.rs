@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
+use super::compile_cached;
 use super::search::{Groups, Search};
-use super::{Pattern, compile_cached, rust};
 use crate::Type::{Array, Bool, Bpchar, Int4, Name, Text};
 use crate::array::collect;
 use crate::text::{length, like, take_chars};
@@ -40,14 +40,9 @@ pub(in crate::text) const FUNCTIONS: &[Function] = functions![
     "substring" [Text] -> Text, |a, call| substring(a[0].text(), &like::similar_to_regex(a[1].text(), a[2].text())?, call);
 ];
 
-enum Engine<'a> {
-    Postgres(Search<'a>),
-    Rust(rust::Search<'a>),
-}
-
 /// The successive matches in a text.
 struct Matches<'a> {
-    engine: Engine<'a>,
+    search: Search<'a>,
     text: &'a str,
     from: Option<usize>,
 }
@@ -57,10 +52,7 @@ impl Iterator for Matches<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         let from = self.from.take()?;
-        let found = match &mut self.engine {
-            Engine::Postgres(search) => search.find(from).transpose()?,
-            Engine::Rust(search) => search.find(from).transpose()?,
-        };
+        let found = self.search.find(from).transpose()?;
         self.from = match &found {
             Ok(empty) if empty.is_empty() => self.text[empty.end..].chars().next().map(|c| empty.end + c.len_utf8()),
             _ => found.as_ref().ok().map(|it| it.end),
@@ -71,10 +63,7 @@ impl Iterator for Matches<'_> {
 
 impl Matches<'_> {
     fn next_groups(&mut self) -> Option<Result<Groups>> {
-        Some(self.next()?.and_then(|found| match &mut self.engine {
-            Engine::Postgres(search) => search.groups(found),
-            Engine::Rust(search) => Ok(search.groups.clone()),
-        }))
+        Some(self.next()?.and_then(|found| self.search.groups(found)))
     }
 }
 
@@ -91,11 +80,8 @@ fn with_matches<T>(
         take_chars(text, start - 1),
     );
     let from = (length(skipped) == start - 1).then_some(skipped.len());
-    let engine = match &*pattern {
-        Pattern::Postgres(program) => Engine::Postgres(Search::new(program, text, call.session)),
-        Pattern::Rust(automaton) => Engine::Rust(rust::Search::new(automaton, text, call.session)),
-    };
-    consume(Matches { engine, text, from })
+    let search = Search::new(&pattern, text, call.session);
+    consume(Matches { search, text, from })
 }
 
 /// Removes `g` from the flags, and returns whether it was present.
@@ -134,10 +120,7 @@ fn operator(a: &[Value], of: Type, flags: &str, call: &Call<'_>) -> Result<bool>
 }
 
 fn is_match(a: &[Value], flags: &str, call: &Call<'_>) -> Result<bool> {
-    with_matches(call, text_and_pattern(a), flags, 1, |all| match all.engine {
-        Engine::Postgres(mut search) => search.is_match(),
-        Engine::Rust(mut search) => Ok(search.find(0)?.is_some()),
-    })
+    with_matches(call, text_and_pattern(a), flags, 1, |mut all| all.search.is_match())
 }
 
 fn count(a: &[Value], call: &Call<'_>) -> Result<Value> {
@@ -249,21 +232,12 @@ fn replace(a: &[Value], call: &Call<'_>) -> Result<Value> {
             .try_for_each(|it| it.map(drop))?;
         while let Some(found) = all.next().transpose()? {
             out += &text[std::mem::replace(&mut from, found.end)..found.start];
-            match &mut all.engine {
-                Engine::Postgres(search) => {
-                    let groups = if template.contains('\\') {
-                        search.groups(found)?
-                    } else {
-                        Vec::new()
-                    };
-                    search.budget.spend(template.len())?;
-                    expand_replacement(template, text, &groups, &mut out, call)?;
-                }
-                Engine::Rust(search) => {
-                    search.budget.spend(template.len())?;
-                    search.expand_replacement(template, &mut out, call.session)?;
-                }
-            }
+            let groups = match template.contains('\\') {
+                true => all.search.groups(found)?,
+                false => Vec::new(),
+            };
+            all.search.budget.spend(template.len())?;
+            expand_replacement(template, text, &groups, &mut out, call)?;
             if nth > 0 {
                 break;
             }

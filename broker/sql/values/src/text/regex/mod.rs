@@ -8,14 +8,11 @@ mod class;
 mod compile;
 mod functions;
 mod parse;
-mod rust;
 mod search;
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
-
-use regex_automata::nfa::thompson::NFA;
 
 use compile::Program;
 pub(super) use functions::FUNCTIONS;
@@ -76,28 +73,16 @@ impl Options {
     }
 }
 
-enum Pattern {
-    Postgres(Program),
-    Rust(NFA),
-}
-
-fn compile_cached(pattern: &str, flags: &str, session: &Session) -> Result<Rc<Pattern>> {
-    thread_local!(static CACHE: RefCell<VecDeque<(String, String, Rc<Pattern>)>> = RefCell::default());
+fn compile_cached(pattern: &str, flags: &str, session: &Session) -> Result<Rc<Program>> {
+    thread_local!(static CACHE: RefCell<VecDeque<(String, String, Rc<Program>)>> = RefCell::default());
     CACHE.with_borrow_mut(|cache| {
         if let Some((.., compiled)) = cache.iter().find(|it| it.0 == pattern && it.1 == flags) {
             return Ok(compiled.clone());
         } else if pattern.len().max(flags.len()) > MAX_PATTERN_BYTES {
             return Err(too_complex());
         }
-        let compiled = Rc::new(
-            match Options::parse(flags).and_then(|options| parse::parse(pattern, options, session)) {
-                Ok((tree, groups)) => Pattern::Postgres(Program::new(&tree, groups)?),
-                Err(error) if error.code.starts_with("22") && session.objects.options().accepts_extensions => {
-                    Pattern::Rust(rust::compile(pattern, flags).ok_or(error)?)
-                }
-                Err(error) => return Err(error),
-            },
-        );
+        let (tree, groups) = parse::parse(pattern, Options::parse(flags)?, session)?;
+        let compiled = Rc::new(Program::new(&tree, groups)?);
         cache.truncate(MAX_CACHED_PATTERNS - 1);
         cache.push_front((pattern.to_owned(), flags.to_owned(), compiled.clone()));
         Ok(compiled)

@@ -1,7 +1,7 @@
 //! Inputs that are too deep, too large or truncated get an error. These tests do not need PostgreSQL.
 
 use values::Type::{Array, Int4, Json, Jsonb, Numeric, Text};
-use values::{Call, Objects, Options, Result, Session, Type, Value};
+use values::{Call, Objects, Result, Session, Type, Value};
 
 use super::Generator;
 
@@ -130,13 +130,6 @@ fn pattern_matching_stops_after_a_cancellation() {
             None
         }
 
-        fn options(&self) -> Options {
-            Options {
-                accepts_extensions: true,
-                ..Options::default()
-            }
-        }
-
         fn is_canceled(&self) -> bool {
             true
         }
@@ -145,7 +138,7 @@ fn pattern_matching_stops_after_a_cancellation() {
         objects: std::sync::Arc::new(Canceled),
         ..Generator::new().session
     };
-    for (operator, pattern) in [("~~", "%____b"), ("~~*", "%____b"), ("~", "a+b"), ("~", r"\pL+b")] {
+    for (operator, pattern) in [("~~", "%____b"), ("~~*", "%____b"), ("~", "a+b")] {
         let result = call_in(
             session.clone(),
             operator,
