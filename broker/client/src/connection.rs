@@ -25,7 +25,6 @@ use tokio::time::Instant;
 use super::address::in_words;
 use super::cluster::hung::{HUNG_REASON, Watchdog};
 use super::error::{ClientError, check_code};
-use super::reader::DecodeError;
 use super::str_bytes;
 use super::versions::{Versions, client_range};
 use crate::schema;
@@ -38,7 +37,7 @@ const MAX_IN_FLIGHT: usize = 32;
 const MAX_PREALLOCATED_BYTES: usize = 256 << 10;
 /// After a write error, how long to wait for the reader task to find a more specific error.
 const READER_ERROR_WAIT: Duration = Duration::from_millis(100);
-const UNSUPPORTED_VERSION: i16 = 35;
+const UNSUPPORTED_VERSION: i16 = crate::ErrorCode::UNSUPPORTED_VERSION.0;
 
 /// A connection with negotiated API versions.
 #[derive(Debug)]
@@ -175,19 +174,6 @@ impl Connection {
         self.decode::<R::Response>(&mut response, R::KEY, version)
     }
 
-    /// Like [`Connection::call`], but `read` decodes the response body. `version` may be newer than the codec's if the
-    /// request format is unchanged.
-    pub(crate) async fn call_with_decoder<R: Request, T>(
-        &self,
-        request: &R,
-        version: i16,
-        read: impl FnOnce(&mut Bytes) -> Result<T, DecodeError>,
-    ) -> Result<T, ClientError> {
-        let mut response = self.exchange(request, version, Duration::ZERO).await?;
-        self.validate_response::<R::Response>(&mut response, R::KEY, version)?;
-        read(&mut response).map_err(|error| self.malformed_response_error(R::KEY, version, &error))
-    }
-
     /// Sends a request that has no response: Produce with `acks=0`.
     pub async fn send<R: Request>(&self, request: &R) -> Result<(), ClientError> {
         let (frame, _) = self.encode_frame(request, self.version::<R>()?)?;
@@ -267,7 +253,7 @@ impl Connection {
         frame.put_i32(0);
         header
             .encode(&mut frame, R::header_version(version))
-            .and_then(|()| request.encode(&mut frame, version.min(R::VERSIONS.max)))
+            .and_then(|()| request.encode(&mut frame, version))
             .map_err(|error| self.protocol_error(format!("cannot encode {} v{version}: {error}", api_name(R::KEY))))?;
         let length = i32::try_from(frame.len() - 4)
             .map_err(|_| self.protocol_error("cannot send a request larger than 2 GiB".to_owned()))?;
@@ -311,21 +297,11 @@ impl Connection {
         key: i16,
         version: i16,
     ) -> Result<T, ClientError> {
-        self.validate_response::<T>(response, key, version)?;
-        T::decode(response, version).map_err(|error| self.malformed_response_error(key, version, &error))
-    }
-
-    /// Strips the response header and validates the body against its schema.
-    fn validate_response<T: HeaderVersion>(
-        &self,
-        response: &mut Bytes,
-        key: i16,
-        version: i16,
-    ) -> Result<(), ClientError> {
         let header = ResponseHeader::decode(response, T::header_version(version));
         header.map_err(|error| self.malformed_response_error(key, version, &error))?;
         schema::check_response(key, version, response)
-            .map_err(|error| self.malformed_response_error(key, version, &error))
+            .map_err(|error| self.malformed_response_error(key, version, &error))?;
+        T::decode(response, version).map_err(|error| self.malformed_response_error(key, version, &error))
     }
 
     fn malformed_response_error(&self, key: i16, version: i16, error: &dyn std::fmt::Display) -> ClientError {
@@ -410,7 +386,6 @@ fn describe_bad_length(prefix: i32) -> String {
 pub(super) fn api_name(key: i16) -> String {
     match ApiKey::try_from(key) {
         Ok(key) => format!("{key:?}"),
-        Err(_) if key == crate::streams::STREAMS_GROUP_DESCRIBE => "StreamsGroupDescribe".to_owned(),
         Err(_) => format!("API {key}"),
     }
 }

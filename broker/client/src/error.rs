@@ -12,43 +12,43 @@ use weir_metadata::fault::{FaultKind, PartitionFault};
 pub struct ErrorCode(pub i16);
 
 impl ErrorCode {
-    pub const COORDINATOR_LOAD_IN_PROGRESS: Self = Self(14);
-    pub const COORDINATOR_NOT_AVAILABLE: Self = Self(15);
-    pub const UNKNOWN_TOPIC_OR_PARTITION: Self = Self(3);
-    pub const LEADER_NOT_AVAILABLE: Self = Self(5);
-    pub const NOT_LEADER_OR_FOLLOWER: Self = Self(6);
+    pub const COORDINATOR_LOAD_IN_PROGRESS: Self = Self(ResponseError::CoordinatorLoadInProgress.code());
+    pub const COORDINATOR_NOT_AVAILABLE: Self = Self(ResponseError::CoordinatorNotAvailable.code());
+    pub const UNKNOWN_TOPIC_OR_PARTITION: Self = Self(ResponseError::UnknownTopicOrPartition.code());
+    pub const LEADER_NOT_AVAILABLE: Self = Self(ResponseError::LeaderNotAvailable.code());
+    pub const NOT_LEADER_OR_FOLLOWER: Self = Self(ResponseError::NotLeaderOrFollower.code());
     /// The request may still have taken effect.
-    pub const REQUEST_TIMED_OUT: Self = Self(7);
-    pub const OFFSET_OUT_OF_RANGE: Self = Self(1);
-    pub const NOT_COORDINATOR: Self = Self(16);
-    pub const UNKNOWN_MEMBER_ID: Self = Self(25);
+    pub const REQUEST_TIMED_OUT: Self = Self(ResponseError::RequestTimedOut.code());
+    pub const OFFSET_OUT_OF_RANGE: Self = Self(ResponseError::OffsetOutOfRange.code());
+    pub const NOT_COORDINATOR: Self = Self(ResponseError::NotCoordinator.code());
+    pub const UNKNOWN_MEMBER_ID: Self = Self(ResponseError::UnknownMemberId.code());
     /// The API or feature is unsupported or disabled.
-    pub const UNSUPPORTED_VERSION: Self = Self(35);
-    pub const TOPIC_ALREADY_EXISTS: Self = Self(36);
+    pub const UNSUPPORTED_VERSION: Self = Self(ResponseError::UnsupportedVersion.code());
+    pub const TOPIC_ALREADY_EXISTS: Self = Self(ResponseError::TopicAlreadyExists.code());
     /// The broker cannot read or write the partition's log.
-    pub const KAFKA_STORAGE_ERROR: Self = Self(56);
+    pub const KAFKA_STORAGE_ERROR: Self = Self(ResponseError::KafkaStorageError.code());
     /// A new member must rejoin with the member id from the response.
-    pub const MEMBER_ID_REQUIRED: Self = Self(79);
-    pub const ILLEGAL_GENERATION: Self = Self(22);
-    pub const REBALANCE_IN_PROGRESS: Self = Self(27);
-    pub const INVALID_CONFIG: Self = Self(40);
+    pub const MEMBER_ID_REQUIRED: Self = Self(ResponseError::MemberIdRequired.code());
+    pub const ILLEGAL_GENERATION: Self = Self(ResponseError::IllegalGeneration.code());
+    pub const REBALANCE_IN_PROGRESS: Self = Self(ResponseError::RebalanceInProgress.code());
+    pub const INVALID_CONFIG: Self = Self(ResponseError::InvalidConfig.code());
     /// For example, an attempt to change a setting that the broker does not have.
-    pub const INVALID_REQUEST: Self = Self(42);
-    pub const NOT_CONTROLLER: Self = Self(41);
-    pub const DUPLICATE_SEQUENCE_NUMBER: Self = Self(46);
-    pub const NON_EMPTY_GROUP: Self = Self(68);
-    pub const GROUP_ID_NOT_FOUND: Self = Self(69);
+    pub const INVALID_REQUEST: Self = Self(ResponseError::InvalidRequest.code());
+    pub const NOT_CONTROLLER: Self = Self(ResponseError::NotController.code());
+    pub const DUPLICATE_SEQUENCE_NUMBER: Self = Self(ResponseError::DuplicateSequenceNumber.code());
+    pub const NON_EMPTY_GROUP: Self = Self(ResponseError::NonEmptyGroup.code());
+    pub const GROUP_ID_NOT_FOUND: Self = Self(ResponseError::GroupIdNotFound.code());
     /// The client's leader epoch is behind.
-    pub const FENCED_LEADER_EPOCH: Self = Self(74);
+    pub const FENCED_LEADER_EPOCH: Self = Self(ResponseError::FencedLeaderEpoch.code());
     /// The broker's leader epoch is behind.
-    pub const UNKNOWN_LEADER_EPOCH: Self = Self(75);
+    pub const UNKNOWN_LEADER_EPOCH: Self = Self(ResponseError::UnknownLeaderEpoch.code());
     /// The previous transaction with this id is still completing.
-    pub const CONCURRENT_TRANSACTIONS: Self = Self(51);
-    pub const TRANSACTIONAL_ID_NOT_FOUND: Self = Self(105);
+    pub const CONCURRENT_TRANSACTIONS: Self = Self(ResponseError::ConcurrentTransactions.code());
+    pub const TRANSACTIONAL_ID_NOT_FOUND: Self = Self(ResponseError::TransactionalIdNotFound.code());
     /// The brokers have no authorizer.
-    pub const SECURITY_DISABLED: Self = Self(54);
+    pub const SECURITY_DISABLED: Self = Self(ResponseError::SecurityDisabled.code());
     /// The request exceeded a quota and had no effect.
-    pub const THROTTLING_QUOTA_EXCEEDED: Self = Self(89);
+    pub const THROTTLING_QUOTA_EXCEEDED: Self = Self(ResponseError::ThrottlingQuotaExceeded.code());
 
     /// Whether Kafka defines the error as retriable.
     pub fn is_retriable(self) -> bool {

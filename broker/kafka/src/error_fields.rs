@@ -68,6 +68,7 @@ impl_error_fields!(
     ListPartitionReassignmentsResponse,
     RemoveRaftVoterResponse,
     UnregisterBrokerResponse,
+    UnregisterControllerResponse,
     UpdateFeaturesResponse,
     alter_client_quotas_response::EntryData,
     alter_configs_response::AlterConfigsResourceResponse,

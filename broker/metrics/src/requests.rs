@@ -14,7 +14,7 @@ use super::quantiles::RecentDurations;
 use super::sharded::Sharded;
 use super::text::{Kind, TextWriter};
 use weir_wire::versions::{API_COUNT, APIS, ApiSpec};
-use weir_wire::{Response, error_name};
+use weir_wire::{ErrorCode, Response};
 
 /// Counters for the error codes from −1 on. Kafka's highest is 136.
 const ERROR_SLOTS: usize = 256;
@@ -111,7 +111,7 @@ impl RequestMetrics {
             let Some(counts) = counts.get() else { continue };
             for (code, count) in (-1..).zip(counts.iter()) {
                 if let count @ 1.. = count.load(Relaxed) {
-                    out.sample(&[("api", api.name), ("error", &error_name(code))], count);
+                    out.sample(&[("api", api.name), ("error", &ErrorCode(code).to_string())], count);
                 }
             }
         }

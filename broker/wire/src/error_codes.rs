@@ -6,16 +6,6 @@ use kafka_protocol::messages::ApiKey;
 use super::response::{Part, Response, SIZE_LEN};
 use super::versions::ApiSpec;
 
-/// Kafka's name for an error code, including those of Kafka 4.4 that the codec lacks.
-pub fn error_name(code: i16) -> String {
-    match code {
-        134 => "GROUP_DELETION_FAILED".into(),
-        135 => "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED".into(),
-        136 => "CONTROLLER_ID_NOT_REGISTERED".into(),
-        _ => client::ErrorCode(code).to_string(),
-    }
-}
-
 impl Response {
     /// Visits each error code other than 0, at any level. `version` is the request's. Neither allocates nor reads files.
     pub fn for_each_error(&self, api: &ApiSpec, version: i16, visit: &mut dyn FnMut(i16)) {

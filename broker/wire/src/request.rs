@@ -15,8 +15,7 @@ use super::schema;
 /// Maximum fields per request; a length and its content count separately. Each takes up to about 60 bytes when decoded.
 pub const MAX_FIELDS: usize = 1 << 20;
 
-/// Decodes a body. For OffsetCommit, OffsetFetch and ListOffsets use [`super::codec_gaps`], for Produce
-/// [`super::produce`].
+/// Decodes a body. For Produce use [`super::produce`].
 pub fn decode<T: Request>(body: &Bytes, version: i16) -> Result<T, DecodeError> {
     schema::check_request(T::KEY, version, body, MAX_FIELDS)?;
     T::decode(&mut body.clone(), version).map_err(|error| DecodeError::Codec(error.to_string()))

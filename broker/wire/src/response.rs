@@ -78,8 +78,7 @@ impl Response {
         Self::encode_as(header, body, header.api_version)
     }
 
-    /// Like [`Response::encode`], with an explicit body version. Used for ApiVersions, and for versions unknown to the
-    /// codec that have the layout of an older one.
+    /// Like [`Response::encode`], with an explicit body version, for an unsupported version of ApiVersions.
     pub fn encode_as(header: &RequestHeader, body: &impl Encodable, version: i16) -> Result<Self, EncodeError> {
         let mut bytes = Self::begin(header);
         encode_into(&mut bytes, header, body, version)?;

@@ -6,13 +6,11 @@
 //! Floors are Apache Kafka 4's (KIP-896); ceilings the newest stable versions of Kafka 4.4 (schemas in
 //! `clients/src/main/resources/common/message`).
 
-use client::streams::{STREAMS_GROUP_DESCRIBE, STREAMS_GROUP_HEARTBEAT, STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE};
 use kafka_protocol::messages::ApiKey;
 
 /// One API: its key, versions, and from which version on its messages are flexible (KIP-482).
 #[derive(Debug, Clone, Copy)]
 pub struct ApiSpec {
-    /// A plain number, because the codec's `ApiKey` lacks some APIs.
     pub key: i16,
     /// Kafka's name for the API, used as a metric label.
     pub name: &'static str,
@@ -26,28 +24,21 @@ pub struct ApiSpec {
     pub flexible_from: i16,
 }
 
-/// The API key of UnregisterController, which the codec lacks. Its messages have the layout of UnregisterBroker's.
-pub const UNREGISTER_CONTROLLER: i16 = 94;
-
 /// For [`ApiSpec::flexible_from`]: no version is flexible.
 const NEVER_FLEXIBLE: i16 = i16::MAX;
 
-/// An API that the codec knows, named like its [`ApiKey`]: the lowest, highest and first flexible version.
+/// An API, named like its [`ApiKey`]: the lowest, highest and first flexible version.
 macro_rules! api {
     ($key:ident, $min:expr, $max:expr, $flexible_from:expr) => {
-        api_with_key(ApiKey::$key as i16, stringify!($key), $min, $max, $flexible_from)
+        ApiSpec {
+            key: ApiKey::$key as i16,
+            name: stringify!($key),
+            advertised_min: $min,
+            min: $min,
+            max: $max,
+            flexible_from: $flexible_from,
+        }
     };
-}
-
-const fn api_with_key(key: i16, name: &'static str, min: i16, max: i16, flexible_from: i16) -> ApiSpec {
-    ApiSpec {
-        key,
-        name,
-        advertised_min: min,
-        min,
-        max,
-        flexible_from,
-    }
 }
 
 /// The length of [`APIS`]. A separate constant, because `APIS.len()` in a type makes rustc 1.95 report a cycle in
@@ -133,19 +124,13 @@ pub const APIS: [ApiSpec; API_COUNT] = [
     api!(WriteShareGroupState, 0, 1, 0),
     api!(DeleteShareGroupState, 0, 0, 0),
     api!(ReadShareGroupStateSummary, 0, 1, 0),
-    api_with_key(STREAMS_GROUP_HEARTBEAT, "StreamsGroupHeartbeat", 0, 1, 0),
-    api_with_key(STREAMS_GROUP_DESCRIBE, "StreamsGroupDescribe", 0, 1, 0),
+    api!(StreamsGroupHeartbeat, 0, 1, 0),
+    api!(StreamsGroupDescribe, 0, 1, 0),
     api!(DescribeShareGroupOffsets, 0, 1, 0),
     api!(AlterShareGroupOffsets, 0, 0, 0),
     api!(DeleteShareGroupOffsets, 0, 0, 0),
-    api_with_key(
-        STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE,
-        "StreamsGroupTopologyDescriptionUpdate",
-        0,
-        0,
-        0,
-    ),
-    api_with_key(UNREGISTER_CONTROLLER, "UnregisterController", 0, 0, 0),
+    api!(StreamsGroupTopologyDescriptionUpdate, 0, 0, 0),
+    api!(UnregisterController, 0, 0, 0),
 ];
 
 /// One more than the largest key of [`APIS`].
@@ -201,9 +186,6 @@ mod tests {
         assert!(APIS.windows(2).all(|pair| pair[0].key < pair[1].key));
         for (i, spec) in APIS.iter().enumerate() {
             assert_eq!(position(spec.key), Some(i));
-            if let Ok(key) = ApiKey::try_from(spec.key) {
-                assert_eq!(spec.name, format!("{key:?}"));
-            }
         }
         assert_eq!(position(-1), None);
         assert_eq!(position(4), None);
@@ -213,7 +195,7 @@ mod tests {
     #[test]
     fn flexible_versions_agree_with_the_codec() {
         for spec in &APIS {
-            let Ok(key) = ApiKey::try_from(spec.key) else { continue };
+            let key = ApiKey::try_from(spec.key).unwrap();
             for version in spec.min..=spec.max {
                 let expected = if spec.is_flexible(version) { 2 } else { 1 };
                 assert_eq!(key.request_header_version(version), expected, "{} {version}", spec.name);

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, Encodable};
 use tokio::sync::oneshot;
-use weir_coordinator::codec::{share_state, write_txn_markers};
+use weir_coordinator::codec::share_state;
 use weir_coordinator::service::share::persister;
 use weir_coordinator::service::{PeerRequest, transaction};
 use weir_coordinator::share::Key;
@@ -99,7 +99,7 @@ impl<L> Handler<'_, L> {
         }
         match api {
             ApiKey::WriteTxnMarkers => {
-                let all = write_txn_markers::decode(&body, version).expect(WELL_FORMED);
+                let all = transaction::Markers::from_request(Decodable::decode(&mut body, version).expect(WELL_FORMED));
                 // Before transaction version 2, a late marker is indistinguishable from the next transaction's marker
                 // (KAFKA-17754).
                 if is_late && !all[0].bumps_epoch {
@@ -107,8 +107,7 @@ impl<L> Handler<'_, L> {
                 }
                 self.stage.trace(format!("node {} gets {all:?}", self.id));
                 let (written, _) = transaction::write_txn_markers(&*broker, all, Ok(())).await;
-                let layout = write_txn_markers::NEWEST_OF_CODEC;
-                written.encode(&mut response, layout).expect(WELL_FORMED);
+                written.encode(&mut response, version).expect(WELL_FORMED);
             }
             ApiKey::AddPartitionsToTxn => {
                 let mut request = AddPartitionsToTxnRequest::decode(&mut body, version).expect(WELL_FORMED);

@@ -38,7 +38,7 @@ const INHERITED_SETTINGS: [&str; 11] = [
 ];
 /// The delay before a retry, for example while a broker's metadata lags.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
-const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
+const TOPIC_AUTHORIZATION_FAILED: i16 = kafka_protocol::ResponseError::TopicAuthorizationFailed.code();
 
 /// A backup source that reads a cluster over the Kafka protocol.
 #[derive(Debug)]

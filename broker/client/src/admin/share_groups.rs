@@ -9,17 +9,12 @@ use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShar
 use kafka_protocol::messages::{
     AlterShareGroupOffsetsRequest, ApiKey, DescribeShareGroupOffsetsRequest, GroupId, ShareGroupDescribeRequest,
 };
-use kafka_protocol::protocol::StrBytes;
 
 use super::groups::{GroupDescription, GroupMember, is_other_group_type};
 use super::offsets::TopicPartition;
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, ErrorCode, check_error_code, missing_entry, only_entry};
-use crate::reader::{DecodeError, Reader};
+use crate::error::{ClientError, ErrorCode, check_error_code, only_entry};
 use crate::{str_bytes, topic_name};
-
-/// The first version of DescribeShareGroupOffsets that reports lag. The codec crate does not implement this version.
-const FIRST_VERSION_WITH_LAG: i16 = 1;
 
 /// A share group's progress in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,13 +23,6 @@ pub struct ShareOffset {
     pub start: Option<i64>,
     /// Number of unprocessed records, if the broker reports it.
     pub lag: Option<i64>,
-}
-
-/// One group of a DescribeShareGroupOffsets response.
-struct GroupOffsets {
-    offsets: BTreeMap<TopicPartition, ShareOffset>,
-    error_code: i16,
-    error_message: Option<StrBytes>,
 }
 
 impl Cluster {
@@ -79,21 +67,23 @@ impl Cluster {
     pub async fn share_offsets(&self, group: &str) -> Result<BTreeMap<TopicPartition, ShareOffset>, ClientError> {
         self.retry(Effect::None, async || {
             let connection = self.coordinator(group).await?;
-            let served = connection.serves(ApiKey::DescribeShareGroupOffsets);
-            let version = match served.is_some_and(|served| served.max >= FIRST_VERSION_WITH_LAG) {
-                true => FIRST_VERSION_WITH_LAG,
-                false => connection.version::<DescribeShareGroupOffsetsRequest>()?,
-            };
             let entry = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(GroupId(str_bytes(group)));
             let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![entry.with_topics(None)]);
-            let response = connection.call_with_decoder(&request, version, |body| {
-                decode_first_group(&mut Reader::new(body, true), version)
-            });
-            let found = response.await?;
-            let found = found.ok_or_else(|| missing_entry(connection.peer(), group))?;
+            let found = only_entry(connection.call(&request).await?.groups, connection.peer(), group)?;
             let subject = &format!("the offsets of group {group}");
             check_error_code(found.error_code, &found.error_message, subject)?;
-            Ok(found.offsets)
+            let mut offsets = BTreeMap::new();
+            for topic in &found.topics {
+                for it in &topic.partitions {
+                    let known = |value: i64| (value >= 0 && it.error_code == 0).then_some(value);
+                    let (start, lag) = (known(it.start_offset), known(it.lag));
+                    offsets.insert(
+                        (topic.topic_name.to_string(), it.partition_index),
+                        ShareOffset { start, lag },
+                    );
+                }
+            }
+            Ok(offsets)
         })
         .await
     }
@@ -137,34 +127,4 @@ impl Cluster {
         })
         .await
     }
-}
-
-fn decode_first_group(reader: &mut Reader<'_>, version: i16) -> Result<Option<GroupOffsets>, DecodeError> {
-    let _throttle_time_ms = reader.i32()?;
-    if reader.count(1)? == 0 {
-        return Ok(None);
-    }
-    let _id = reader.string()?;
-    let mut offsets = BTreeMap::new();
-    for _ in 0..reader.count(1)? {
-        let (topic, _id) = (reader.string()?, reader.uuid()?);
-        for _ in 0..reader.count(1)? {
-            let (index, start, _leader_epoch) = (reader.i32()?, reader.i64()?, reader.i32()?);
-            let lag = if version >= FIRST_VERSION_WITH_LAG {
-                reader.i64()?
-            } else {
-                -1
-            };
-            let (error_code, _message) = (reader.i16()?, reader.nullable_string()?);
-            reader.skip_tagged_fields()?;
-            let [start, lag] = [start, lag].map(|it| Some(it).filter(|it| *it >= 0 && error_code == 0));
-            offsets.insert((topic.to_string(), index), ShareOffset { start, lag });
-        }
-        reader.skip_tagged_fields()?;
-    }
-    Ok(Some(GroupOffsets {
-        offsets,
-        error_code: reader.i16()?,
-        error_message: reader.nullable_string()?,
-    }))
 }

@@ -14,8 +14,8 @@ use super::{Connection, Writer};
 use crate::error::{ClientError, ErrorCode};
 use crate::str_bytes;
 
-const UNSUPPORTED_SASL_MECHANISM: i16 = 33;
-const ILLEGAL_SASL_STATE: i16 = 34;
+const UNSUPPORTED_SASL_MECHANISM: i16 = kafka_protocol::ResponseError::UnsupportedSaslMechanism.code();
+const ILLEGAL_SASL_STATE: i16 = kafka_protocol::ResponseError::IllegalSaslState.code();
 /// The fraction of the session lifetime after which the client re-authenticates.
 const REAUTH_FRACTION: f64 = 0.8;
 

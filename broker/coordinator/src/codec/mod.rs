@@ -2,4 +2,3 @@
 
 pub mod share_fetch;
 pub mod share_state;
-pub mod write_txn_markers;

@@ -13,7 +13,7 @@ use storage::journal::GroupId as PartitionId;
 use super::peer_request::leader_of;
 use super::{Broker, PeerRequest, timeout};
 
-pub(super) const LIST_OFFSETS_VERSION: i16 = 6;
+const LIST_OFFSETS_VERSION: i16 = 6;
 const LATEST_TIMESTAMP: i64 = -1;
 /// Longer than a leader waits for uncommitted records, and shorter than the interval between samples.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -48,7 +48,7 @@ async fn ask_leaders(broker: &impl Broker, partitions: &[PartitionId]) -> BTreeM
         let request = request(topics);
         calls.push(async move {
             let response = timeout(broker.sleep(RESPONSE_TIMEOUT), broker.call(leader, &request)).await??;
-            request.read::<ListOffsetsResponse>(response, LIST_OFFSETS_VERSION)
+            request.read::<ListOffsetsResponse>(response)
         });
     }
     let mut ends = BTreeMap::new();

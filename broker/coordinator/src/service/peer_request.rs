@@ -53,9 +53,9 @@ impl PeerRequest {
         }
     }
 
-    /// Decodes a response frame without its size prefix. `layout` is the codec version to decode it as.
-    pub fn read<R: Decodable>(&self, frame: Bytes, layout: i16) -> Option<R> {
-        R::decode(&mut self.response_body(frame)?, layout).ok()
+    /// Decodes a response frame without its size prefix.
+    pub fn read<R: Decodable>(&self, frame: Bytes) -> Option<R> {
+        R::decode(&mut self.response_body(frame)?, self.version).ok()
     }
 
     /// Returns the body of a response frame, if it matches the version's schema.

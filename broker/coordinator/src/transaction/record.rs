@@ -71,8 +71,7 @@ pub(super) fn encode_value(stored: &Transaction) -> Bytes {
     out.bytes.freeze()
 }
 
-/// Encodes partitions by topic, in the format shared by records and requests.
-pub(crate) fn put_partitions(out: &mut Writer, partitions: &Partitions) {
+fn put_partitions(out: &mut Writer, partitions: &Partitions) {
     out.structures(super::by_topic(partitions), |out, (topic, indexes)| {
         out.string(topic);
         out.array(indexes, Writer::i32);

@@ -13,15 +13,14 @@ use std::sync::Arc;
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
-use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 use node::metadata::features::{Feature, SUPPORTED, WEIR, WEIR_VERSION};
 use node::metadata::image::Image;
 use weir_network::connection::{ClientSoftware, Outcome, Request};
-use weir_wire::codec_gaps::api_versions::{self, IntendedBroker};
 use weir_wire::{ApiSpec, Response};
 
-use super::{Context, controller_listener, served_apis};
+use super::{Context, controller_listener, reply, served_apis};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let header = &request.header;
@@ -33,16 +32,15 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             .map(|response| response.failed(true))
             .into();
     }
-    let (body, intended) = or_close!(api_versions::decode(&request.body, header.api_version));
+    let body: ApiVersionsRequest = or_close!(request.decode());
     if header.api_version >= 3 {
         let (name, version) = (&*body.client_software_name, &*body.client_software_version);
         let checked = match is_valid_software_name(name) && is_valid_software_name(version) {
-            true => check_intended_broker(context, &intended),
+            true => check_intended_broker(context, &body),
             false => Err(ResponseError::InvalidRequest),
         };
         if let Err(error) = checked {
-            let response = api_versions::encode(header, &response.with_error_code(error.code()));
-            return response.map(|response| response.failed(true)).into();
+            return reply(&request, &response.with_error_code(error.code()), true);
         }
         // Only the connection's first request sets the client software.
         let software = ClientSoftware {
@@ -63,11 +61,11 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         let weir_feature = (is_clustered && *body.client_software_name == *"weir").then_some(&WEIR);
         add_features(&context.node.image(), header.api_version, weir_feature, &mut response);
     }
-    api_versions::encode(header, &response).into()
+    reply(&request, &response, false)
 }
 
-fn check_intended_broker(context: &Context, intended: &IntendedBroker) -> Result<(), ResponseError> {
-    match (&intended.cluster_id, intended.node_id) {
+fn check_intended_broker(context: &Context, request: &ApiVersionsRequest) -> Result<(), ResponseError> {
+    match (&request.cluster_id, Some(request.node_id).filter(|id| *id != -1)) {
         (None, None) => Ok(()),
         (Some(cluster_id), Some(node_id)) => {
             let matches =

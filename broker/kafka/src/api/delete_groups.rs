@@ -6,19 +6,18 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
-use kafka_protocol::messages::{DeleteGroupsResponse, GroupId};
+use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, GroupId};
 use weir_coordinator::coordinator::Coordinator;
 use weir_coordinator::group::Response;
 use weir_network::connection::{Outcome, Request};
-use weir_wire::codec_gaps::delete_groups;
 
 use super::Context;
-use super::group_response::{await_result, without_client_id};
+use super::group_response::{await_result, encode, without_client_id};
 use super::response_budget::check_count;
 use super::share_groups::change_offsets;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body = or_close!(delete_groups::decode(&request.body, request.header.api_version));
+    let body: DeleteGroupsRequest = or_close!(request.decode());
     or_close!(check_count(&context.limits, body.groups_names.len()));
     // Kafka answers each group once (`GroupCoordinatorService.deleteGroups` gathers them in a set).
     let groups: BTreeSet<GroupId> = body.groups_names.into_iter().collect();
@@ -61,8 +60,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             }
         }
         let failed = results.iter().any(|result| result.error_code != 0);
-        let response = delete_groups::encode(&header, &DeleteGroupsResponse::default().with_results(results));
-        response.map(|response| response.failed(failed)).into()
+        encode(&header, &DeleteGroupsResponse::default().with_results(results), failed)
     })
 }
 

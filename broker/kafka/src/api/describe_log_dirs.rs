@@ -24,13 +24,12 @@ use storage::journal::GroupId;
 use tables::Tables;
 use weir_network::broker_context::BrokerContext;
 use weir_network::connection::{Outcome, Request};
-use weir_wire::codec_gaps::describe_log_dirs;
 
 use super::Context;
 use super::response_budget::check_count;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body = or_close!(describe_log_dirs::decode(&request.body, request.header.api_version));
+    let body: DescribeLogDirsRequest = or_close!(request.decode());
     // Run off the connection's task: the caller may be investigating a stalled disk.
     let context = context.clone();
     Outcome::large(move || respond(&context, &request, &body))
@@ -48,7 +47,10 @@ fn respond(context: &Context, request: &Request, body: &DescribeLogDirsRequest) 
     let node = &context.node;
     let with_tie_breakers = body.unknown_tagged_fields.contains_key(&TIE_BREAKER_TAG);
     let mut topics = partitions_by_dir(node, filter.as_ref(), with_tie_breakers);
-    let describe = |dir: &Arc<LogDir>| describe(node, dir, topics.remove(&Arc::as_ptr(dir)).unwrap_or_default());
+    let describe = |dir: &Arc<LogDir>| {
+        describe(node, dir, topics.remove(&Arc::as_ptr(dir)).unwrap_or_default())
+            .with_is_cordoned(node.is_cordoned(dir))
+    };
     let mut results: Vec<_> = node.log_dirs().iter().map(describe).collect();
     let problems = context
         .tables()
@@ -64,12 +66,9 @@ fn respond(context: &Context, request: &Request, body: &DescribeLogDirsRequest) 
             .unknown_tagged_fields
             .insert(STALLS_TAG, StallReport::encode(&stalls));
     }
-    let cordoned: Vec<bool> = node.log_dirs().iter().map(|dir| node.is_cordoned(dir)).collect();
     let failed = results.iter().any(|result| result.error_code != 0);
     let response = DescribeLogDirsResponse::default().with_results(results);
-    describe_log_dirs::encode(&request.header, &response, &cordoned)
-        .map(|response| response.failed(failed))
-        .into()
+    super::reply(request, &response, failed)
 }
 
 fn table_problems(tables: &Tables) -> Vec<TableProblem> {

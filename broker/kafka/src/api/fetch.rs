@@ -57,7 +57,7 @@ const TOPIC_ID_VERSION: i16 = 13;
 /// The first version with the replica id in `replica_state`.
 const REPLICA_STATE_VERSION: i16 = 15;
 
-const OFFSET_NOT_AVAILABLE: i16 = 78;
+const OFFSET_NOT_AVAILABLE: i16 = ResponseError::OffsetNotAvailable.code();
 
 /// How long to wait for a majority to confirm this node's leadership.
 const LEADER_CHECK_TIMEOUT: Duration = Duration::from_secs(1);

@@ -139,7 +139,7 @@ pub(super) fn is_forwarded(request: &Request) -> bool {
 }
 
 fn must_forward(context: &Context, request: &Request) -> bool {
-    if request.header.api.key == weir_wire::versions::UNREGISTER_CONTROLLER {
+    if request.header.api.is(ApiKey::UnregisterController) {
         // A controller of an earlier release would close the connection.
         return context.cluster_if_not_controller().is_some() && super::unregister_controller::is_enabled(context);
     }

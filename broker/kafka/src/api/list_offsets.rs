@@ -25,7 +25,6 @@ use node::{Isolation, Partition, TopicKey, Visible};
 use storage::log::{LogReader, TimestampedOffset};
 use weir_coordinator::error_codes as errors;
 use weir_network::connection::{Outcome, Request};
-use weir_wire::codec_gaps::list_offsets;
 
 use super::leader_epoch_check::{check_current_epoch, is_new_leader};
 use super::partition_lookup::{isolation_of, require_local};
@@ -49,7 +48,7 @@ const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body = or_close!(list_offsets::decode(&request.body, request.header.api_version));
+    let body: ListOffsetsRequest = or_close!(request.decode());
     let (newly_led, unsynced) = (newly_led_partitions(context, &body), uncommitted_ends(context, &body));
     // A lookup by time reads from disk, so it must not run on the connection's task.
     let by_time = requested_partitions(&body).any(|(_, query)| is_timestamp_lookup(query));
@@ -89,9 +88,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 fn respond(request: &Request, response: &ListOffsetsResponse) -> Outcome {
     let mut partitions = response.topics.iter().flat_map(|it| &it.partitions);
     let failed = partitions.any(|it| it.error_code != 0);
-    list_offsets::encode(&request.header, response)
-        .map(|response| response.failed(failed))
-        .into()
+    super::reply(request, response, failed)
 }
 
 fn requested_partitions(request: &ListOffsetsRequest) -> impl Iterator<Item = (&str, &ListOffsetsPartition)> {

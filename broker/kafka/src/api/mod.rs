@@ -106,7 +106,6 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
-use client::streams::{STREAMS_GROUP_DESCRIBE, STREAMS_GROUP_HEARTBEAT, STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE};
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::Encodable;
 use node::Node;
@@ -125,7 +124,7 @@ use weir_network::peers::Cluster;
 use weir_network::quotas::Quotas;
 use weir_registry::{Registry, RegistryContext};
 use weir_wire::ApiSpec;
-use weir_wire::versions::{APIS, KEY_SLOTS, UNREGISTER_CONTROLLER};
+use weir_wire::versions::{APIS, KEY_SLOTS};
 
 use crate::fetch_session::FetchSessions;
 use crate::loggers::Loggers;
@@ -224,17 +223,13 @@ const HANDLERS: &[(ApiKey, Handler)] = &[
     ),
     (ApiKey::AlterShareGroupOffsets, share_groups::change_offsets::alter),
     (ApiKey::DeleteShareGroupOffsets, share_groups::change_offsets::delete),
-];
-
-/// The APIs that are missing from the codec's `ApiKey` enum.
-const RAW_KEY_HANDLERS: &[(i16, Handler)] = &[
-    (STREAMS_GROUP_HEARTBEAT, streams::heartbeat::handle),
-    (STREAMS_GROUP_DESCRIBE, streams::describe::handle),
+    (ApiKey::StreamsGroupHeartbeat, streams::heartbeat::handle),
+    (ApiKey::StreamsGroupDescribe, streams::describe::handle),
     (
-        STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE,
+        ApiKey::StreamsGroupTopologyDescriptionUpdate,
         streams::topology_description::handle,
     ),
-    (UNREGISTER_CONTROLLER, unregister_controller::handle),
+    (ApiKey::UnregisterController, unregister_controller::handle),
 ];
 
 /// The state shared by all handlers.
@@ -456,8 +451,7 @@ fn reply(request: &Request, body: &impl Encodable, failed: bool) -> Outcome {
 }
 
 fn handlers() -> impl Iterator<Item = (i16, Handler)> {
-    let named = HANDLERS.iter().map(|(key, handler)| (*key as i16, *handler));
-    named.chain(RAW_KEY_HANDLERS.iter().copied())
+    HANDLERS.iter().map(|(key, handler)| (*key as i16, *handler))
 }
 
 /// The APIs that have a handler, ordered by key.

@@ -16,7 +16,6 @@ use weir_coordinator::error_codes::limit_of_group;
 use weir_coordinator::group::Response;
 use weir_metrics::LimitCounters;
 use weir_network::connection::{Outcome, Request};
-use weir_wire::codec_gaps::offset_commit;
 
 use super::Context;
 use super::group_response::{encode, respond, without_client_id};
@@ -27,7 +26,7 @@ const TOPIC_ID_VERSION: i16 = 10;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let version = request.header.api_version;
-    let mut body = or_close!(offset_commit::decode(&request.body, version));
+    let mut body: OffsetCommitRequest = or_close!(request.decode());
     let header = without_client_id(&request.header);
     let authorizer = context.authorizer(&request);
     let allowed = authorizer.check_group(&body.group_id).map(|()| authorizer);

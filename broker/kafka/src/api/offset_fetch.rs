@@ -24,7 +24,6 @@ use tokio::time::{Instant, timeout_at};
 use weir_coordinator::coordinator::Answer;
 use weir_coordinator::group::Response;
 use weir_network::connection::{Outcome, Request};
-use weir_wire::codec_gaps::offset_fetch;
 
 use super::Context;
 use super::group_response::{await_result, encode, without_client_id};
@@ -53,7 +52,7 @@ struct RequestedGroup {
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let version = request.header.api_version;
-    let body = or_close!(offset_fetch::decode(&request.body, version));
+    let body: OffsetFetchRequest = or_close!(request.decode());
     let require_stable = body.require_stable;
     let groups = if version >= MULTI_GROUP_VERSION {
         body.groups

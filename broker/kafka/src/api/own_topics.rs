@@ -29,8 +29,5 @@ pub(super) async fn create(
         .with_timeout_ms(timeout_ms);
     let request = PeerRequest::of(ApiKey::CreateTopics, CREATE_TOPICS_VERSION, &request);
     let frame = context.call_self(&request).await?;
-    request
-        .read::<CreateTopicsResponse>(frame, CREATE_TOPICS_VERSION)?
-        .topics
-        .pop()
+    request.read::<CreateTopicsResponse>(frame)?.topics.pop()
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
+use kafka_protocol::protocol::Encodable;
 use node::metadata::decide::{GivenUp, give_up};
 use weir_network::connection::{Outcome, Request};
 
@@ -15,11 +16,15 @@ use crate::error_fields::ErrorFields;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: UnregisterBrokerRequest = or_close!(request.decode());
-    unregister(context, request, body.broker_id.0)
+    unregister::<UnregisterBrokerResponse>(context, request, body.broker_id.0)
 }
 
 /// Abandons a node's data directory, and responds.
-pub(super) fn unregister(context: &Arc<Context>, request: Request, node_id: i32) -> Outcome {
+pub(super) fn unregister<R: ErrorFields + Encodable + 'static>(
+    context: &Arc<Context>,
+    request: Request,
+    node_id: i32,
+) -> Outcome {
     let refusal = context.node.decommission_error(node_id);
     let change = propose(context, &request, |decide| match refusal {
         Some(refusal) => Decision::without_records(Err(ApiError::from(refusal))),
@@ -41,8 +46,8 @@ pub(super) fn unregister(context: &Arc<Context>, request: Request, node_id: i32)
     let context = context.clone();
     Outcome::later(async move {
         let (decided, result) = change.await_applied(&context.node, DEFAULT_TIMEOUT).await;
-        let response = UnregisterBrokerResponse::default().with_error(&decided.and(result).err());
-        reply(&request, &response, response.error_code != 0)
+        let error = decided.and(result).err();
+        reply(&request, &R::default().with_error(&error), error.is_some())
     })
 }
 

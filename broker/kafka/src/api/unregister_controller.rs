@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
+use kafka_protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
 use node::metadata::features::{CONTROLLER_UNREGISTRATION, METADATA_VERSION};
 use node::metadata::image::Roles;
 use weir_network::connection::{Outcome, Request};
@@ -16,13 +16,12 @@ use crate::controller::decide::ApiError;
 use crate::error_fields::ErrorFields;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    // The messages of both APIs have the same layout.
-    let body: UnregisterBrokerRequest = or_close!(request.decode());
-    let node_id = body.broker_id.0;
+    let body: UnregisterControllerRequest = or_close!(request.decode());
+    let node_id = body.controller_id;
     let Err(error) = check_can_unregister(context, node_id) else {
-        return unregister(context, request, node_id);
+        return unregister::<UnregisterControllerResponse>(context, request, node_id);
     };
-    let response = UnregisterBrokerResponse::default().with_error(&error);
+    let response = UnregisterControllerResponse::default().with_error(&error);
     reply(&request, &response, true)
 }
 

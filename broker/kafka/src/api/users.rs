@@ -96,7 +96,7 @@ impl Context {
         let body = AlterUserScramCredentialsRequest::default().with_upsertions(credentials.collect());
         let call = PeerRequest::of(ApiKey::AlterUserScramCredentials, 0, &body);
         let frame = self.call_self(&call).await;
-        let response = frame.and_then(|frame| call.read::<AlterUserScramCredentialsResponse>(frame, 0));
+        let response = frame.and_then(|frame| call.read::<AlterUserScramCredentialsResponse>(frame));
         let Some(result) = response.and_then(|mut response| response.results.pop()) else {
             return Err(ApiError::new(
                 ResponseError::NotController,

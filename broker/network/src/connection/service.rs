@@ -39,7 +39,7 @@ pub struct Request {
 }
 
 impl Request {
-    /// Decodes the body with the codec (not for Produce, OffsetCommit, OffsetFetch, ListOffsets: see [`wire`]).
+    /// Decodes the body with the codec. Produce has its own decoder.
     pub fn decode<T: CodecRequest>(&self) -> Result<T, DecodeError> {
         weir_wire::request::decode(&self.body, self.header.api_version)
     }

@@ -75,7 +75,8 @@ fn response_header_version_matches_codec() {
             let mut bytes = BytesMut::new();
             header.put_response_header(&mut bytes);
             let codec = kafka_protocol::messages::ApiKey::try_from(spec.key)
-                .map_or(1, |key| key.response_header_version(version));
+                .unwrap()
+                .response_header_version(version);
             assert_eq!(bytes.len(), if codec == 1 { 5 } else { 4 }, "{} {version}", spec.name);
         }
     }

@@ -67,17 +67,15 @@ fn decode<R: Decodable + HeaderVersion>(response: Response, version: i16) -> R {
 
 fn check<R>(key: ApiKey, from: i16, body: impl Fn(i16, i32) -> R)
 where
-    R: Encodable + Decodable + HeaderVersion + kafka_protocol::protocol::Message + PartialEq + std::fmt::Debug,
+    R: Encodable + Decodable + HeaderVersion + PartialEq + std::fmt::Debug,
 {
     for version in from..=by_key(key as i16).unwrap().max {
         let header = header(key as i16, version);
-        // A response of a version that the codec lacks has the layout of the newest one that it has.
-        let layout = version.min(R::VERSIONS.max);
-        let response = Response::encode_as(&header, &body(version, 0), layout);
+        let response = Response::encode(&header, &body(version, 0));
         let mut response = response.unwrap().failed(true);
         assert_eq!(response.throttle(&header, 1234), 1234);
         assert!(response.has_failed());
-        assert_eq!(decode::<R>(response, layout), body(version, 1234));
+        assert_eq!(decode::<R>(response, version), body(version, 1234));
     }
 }
 

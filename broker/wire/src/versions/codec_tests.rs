@@ -9,6 +9,7 @@ use super::APIS;
 /// Returns the API's key.
 fn check<R: Request>() -> i16 {
     for api in APIS.iter().filter(|api| api.key == R::KEY) {
+        assert!(R::VERSIONS.min <= api.min && api.max <= R::VERSIONS.max, "{}", api.name);
         for version in api.min..=api.max {
             let mut bytes = BytesMut::new();
             let request = R::decode(&mut Bytes::from(vec![0; 200]), version);

@@ -117,7 +117,7 @@ pub async fn produce(broker: &Arc<impl Broker>, topic: &str, source: i32, batch:
         .with_topic_data(vec![data]);
     let request = PeerRequest::of(ApiKey::Produce, PRODUCE_VERSION, &request);
     let response = call_leader(broker, (topic, index), &request).await;
-    let response = response.and_then(|response| request.read::<ProduceResponse>(response, PRODUCE_VERSION));
+    let response = response.and_then(|response| request.read::<ProduceResponse>(response));
     let result = response.and_then(|mut response| response.responses.pop()?.partition_responses.pop());
     let result = result.ok_or(ResponseError::LeaderNotAvailable)?;
     let message = format!(

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use crate::codec::share_state::{self, StateResult};
 use crate::group::MAX_NAME_BYTES;
-use crate::service::end_offsets::{self, LIST_OFFSETS_VERSION};
+use crate::service::end_offsets;
 use crate::service::peer_request::{call_leader, call_remote_leader, leader_of};
 use crate::service::{Broker, PeerRequest, timeout};
 use crate::share::state::{EpochEnd, Fence, OrderId, StateRequest, UNSET};
@@ -112,7 +112,7 @@ pub async fn end_offset(broker: &Arc<impl Broker>, topic_id: Uuid, partition: i3
     let name = name.ok_or(ResponseError::UnknownTopicId)?;
     let request = end_offsets::request([(&*name, vec![partition])].into());
     let response = call_leader(broker, (&name, partition), &request).await;
-    let response = response.and_then(|response| request.read::<ListOffsetsResponse>(response, LIST_OFFSETS_VERSION));
+    let response = response.and_then(|response| request.read::<ListOffsetsResponse>(response));
     let result = response.and_then(|mut response| response.topics.pop()?.partitions.pop());
     let result = result.ok_or(ResponseError::LeaderNotAvailable)?;
     ResponseError::try_from_code(result.error_code).map_or(Ok(result.offset), |error| Err(error.into()))

@@ -9,8 +9,8 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ApiKey, WriteTxnMarkersResponse};
 use storage::record_batch::Marker;
 
+use super::Markers;
 use super::marker_writer;
-use crate::codec::write_txn_markers::{self, Markers};
 use crate::coordinator::Orderer;
 use crate::service::peer_request::{call_remote_leader, leader_of};
 use crate::service::planted::ServiceBug;
@@ -106,12 +106,12 @@ fn is_written_or_obsolete(result: Result<(), ResponseError>) -> bool {
 }
 
 async fn deliver_remotely(broker: &impl Broker, leader: i32, markers: &Markers) -> Option<Partitions> {
-    let request = PeerRequest::new(ApiKey::WriteTxnMarkers, write_txn_markers::NEWEST, |frame| {
-        write_txn_markers::encode_request(frame, markers);
-    });
+    /// The first version with the transaction version.
+    const VERSION: i16 = 2;
+    let request = PeerRequest::of(ApiKey::WriteTxnMarkers, VERSION, &markers.to_request());
     let (topic, index) = markers.partitions.first()?;
     let response = call_remote_leader(broker, leader, (topic, *index), &request).await?;
-    let mut response: WriteTxnMarkersResponse = request.read(response, write_txn_markers::NEWEST_OF_CODEC)?;
+    let mut response: WriteTxnMarkersResponse = request.read(response)?;
     let mut written = Partitions::new();
     for topic in response.markers.pop()?.topics {
         let name: Arc<str> = topic.name.as_str().into();

@@ -18,8 +18,8 @@ use kafka_protocol::protocol::StrBytes;
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, is_internal_topic};
 use node::{Commit, Committed, Located, TopicKey};
 
+use super::Markers;
 use super::code_of;
-use crate::codec::write_txn_markers::Markers;
 use crate::coordinator::Answer;
 use crate::error_codes::{of_append, unless_deleted};
 use crate::group::Response;

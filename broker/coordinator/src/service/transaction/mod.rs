@@ -7,6 +7,7 @@
 mod add_partitions;
 mod marker_delivery;
 mod marker_writer;
+mod markers;
 mod verification;
 
 use std::time::Duration;
@@ -16,6 +17,7 @@ use kafka_protocol::ResponseError;
 pub use add_partitions::{BROKERS_VERSION, add_partitions};
 pub use marker_delivery::run_orders;
 pub use marker_writer::write_txn_markers;
+pub use markers::Markers;
 pub use verification::{TransactionProtocol, TransactionalProducer, Verification};
 
 use super::{Broker, timeout};

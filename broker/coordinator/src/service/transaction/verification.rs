@@ -186,7 +186,7 @@ impl TransactionalProducer {
         let request = AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]);
         let request = PeerRequest::of(ApiKey::AddPartitionsToTxn, ADD_PARTITIONS_VERSION, &request);
         let response = call_remote_leader(broker, leader, (TRANSACTION_STATE_TOPIC, index), &request).await?;
-        let mut response: AddPartitionsToTxnResponse = request.read(response, ADD_PARTITIONS_VERSION)?;
+        let mut response: AddPartitionsToTxnResponse = request.read(response)?;
         // A partition missing from the response counts as unverified.
         let unanswered = partitions
             .iter()

@@ -139,7 +139,7 @@ fn commits_and_fetches_offsets_by_topic_id() {
     assert_eq!(all.groups[0].topics[0].topic_id, id);
 }
 
-/// Sends a request of version 10, which the codec cannot encode.
+/// Sends a request of version 10, encoded independently of the codec.
 fn call_v10<R: kafka_protocol::protocol::Decodable>(harness: &Harness, key: ApiKey, body: Bytes) -> R {
     let mut request = request(key as i16, 9, &OffsetFetchRequest::default());
     request.header.api_version = 10;

@@ -1,7 +1,5 @@
+use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use kafka_protocol::messages::{ApiKey, DescribeLogDirsRequest};
-use weir_network::connection::Outcome;
-use weir_wire::Part;
 
 use crate::api::test_node::{TestNode, batch, name};
 
@@ -50,30 +48,4 @@ async fn lists_all_or_requested_partitions_without_duplicates() {
     assert_eq!(partition_sizes(&node, &some).await, [("b".to_owned(), vec![(1, size)])]);
     assert_eq!(partition_sizes(&node, &request_for(&[])).await, []);
     assert_eq!(partition_sizes(&node, &request_for(&[("b", &[])])).await, []);
-}
-
-#[tokio::test]
-async fn version_5_adds_the_cordoned_flag() {
-    let node = TestNode::start(&[]);
-    node.create_topic("t", 1, &[]).await;
-    let request = DescribeLogDirsRequest::default().with_topics(None);
-    let mut bodies = Vec::new();
-    for version in [4, 5] {
-        // The codec lacks version 5, whose request is identical to version 4.
-        let sent = crate::api::test_node::request(ApiKey::DescribeLogDirs as i16, 4, &request);
-        let mut sent = sent;
-        sent.header.api_version = version;
-        let Outcome::Ready(response) = node.settled(sent).await else {
-            panic!("an answer")
-        };
-        let parts = response.into_parts().map(|part| match part {
-            Part::Bytes(bytes) => bytes,
-            Part::File { .. } => panic!("no file"),
-        });
-        bodies.push(parts.flat_map(|bytes| bytes.to_vec()).collect::<Vec<u8>>());
-    }
-    let [four, five] = bodies.try_into().unwrap();
-    // The new field precedes the last two bytes, the tagged fields of the directory and of the message.
-    let (head, tail) = four.split_at(four.len() - 2);
-    assert_eq!(&five[4..], &[&head[4..], &[0], tail].concat());
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use kafka_protocol::protocol::{Decodable, Message};
+use kafka_protocol::protocol::Decodable;
 use weir_network::audit::{Act, Audit, Ending, Kind};
 use weir_network::connection::{ConnectionInfo, Outcome, Request};
 use weir_wire::{RequestHeader, Response};
@@ -49,21 +49,11 @@ pub(super) struct AuditEvents {
 }
 
 impl AuditEvents {
-    pub(super) fn new<R: Decodable + Message + 'static>(
+    pub(super) fn new<R: Decodable + 'static>(
         events: impl IntoIterator<Item = AuditEvent>,
         results: fn(R) -> Vec<EventResult>,
     ) -> Self {
-        // Responses of versions that the codec lacks have the layout of its newest version.
-        Self::with_response_decoder(events, move |mut body, version| {
-            R::decode(&mut body, version.min(R::VERSIONS.max)).ok().map(results)
-        })
-    }
-
-    /// For a response that the codec cannot read in every version.
-    pub(super) fn with_response_decoder(
-        events: impl IntoIterator<Item = AuditEvent>,
-        read: impl FnOnce(Bytes, i16) -> Option<Vec<EventResult>> + Send + 'static,
-    ) -> Self {
+        let read = move |mut body: Bytes, version| R::decode(&mut body, version).ok().map(results);
         // Deduplicate, so that repeated entries cost no more here than in the response. Skip long names, to avoid
         // hashing one for every event that shares it.
         let mut seen = HashSet::new();

@@ -19,7 +19,6 @@ use kafka_protocol::messages::list_partition_reassignments_response::{
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use weir_network::connection::{Outcome, Request};
-use weir_wire::codec_gaps;
 
 use crate::api::response_budget::check_count;
 use crate::api::{Context, reply};
@@ -90,9 +89,7 @@ pub(super) fn describe_log_dirs(_: &Context, request: &Request) -> Denial {
     } else {
         0
     };
-    let response = DescribeLogDirsResponse::default().with_error_code(code);
-    let encoded = codec_gaps::describe_log_dirs::encode(&request.header, &response, &[]);
-    Ok(encoded.map(|response| response.failed(true)).into())
+    deny(request, DescribeLogDirsResponse::default().with_error_code(code))
 }
 
 /// Version 0 has only per-partition error codes.

@@ -2,15 +2,14 @@
 
 use std::sync::LazyLock;
 
-use client::streams::{STREAMS_GROUP_DESCRIBE, STREAMS_GROUP_HEARTBEAT, STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE};
 use kafka_protocol::messages::ApiKey as Api;
 use kafka_protocol::messages::{
     AddRaftVoterResponse, DescribeAclsResponse, DescribeQuorumResponse, RemoveRaftVoterResponse,
-    UnregisterBrokerResponse, UpdateFeaturesResponse,
+    UnregisterBrokerResponse, UnregisterControllerResponse, UpdateFeaturesResponse,
 };
 use security::acl::Operation::{self, *};
 use security::acl::ResourceType::{self, *};
-use weir_wire::versions::{KEY_SLOTS, UNREGISTER_CONTROLLER};
+use weir_wire::versions::KEY_SLOTS;
 
 use super::audit_events::{self, AuditEventExtractor};
 use super::denied::{self, DenyFn};
@@ -128,13 +127,13 @@ pub(super) const POLICIES: &[ApiPolicy] = &[
     api_policy(Api::DeleteShareGroupState, CLUSTER_ACTION),
     api_policy(Api::ReadShareGroupStateSummary, CLUSTER_ACTION),
     // Internal topics are created through CreateTopics, with the member's permissions.
-    raw_key_policy(STREAMS_GROUP_HEARTBEAT, READ_GROUP_DESCRIBE_TOPIC),
-    raw_key_policy(STREAMS_GROUP_DESCRIBE, DESCRIBE_GROUP_AND_TOPIC),
+    api_policy(Api::StreamsGroupHeartbeat, READ_GROUP_DESCRIBE_TOPIC),
+    api_policy(Api::StreamsGroupDescribe, DESCRIBE_GROUP_AND_TOPIC),
     api_policy(Api::DescribeShareGroupOffsets, DESCRIBE_GROUP_AND_TOPIC),
     api_policy(Api::AlterShareGroupOffsets, READ_GROUP_AND_TOPIC).audited(audit_events::alter_share_offsets),
     api_policy(Api::DeleteShareGroupOffsets, &[(Delete, Group), (Read, Topic)]).audited(audit_events::delete_share_offsets),
-    raw_key_policy(STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE, READ_GROUP),
-    raw_key_policy(UNREGISTER_CONTROLLER, ALTER_CLUSTER).deny_with(denied::top_level::<UnregisterBrokerResponse>).audited(audit_events::unregister_controller),
+    api_policy(Api::StreamsGroupTopologyDescriptionUpdate, READ_GROUP),
+    api_policy(Api::UnregisterController, ALTER_CLUSTER).deny_with(denied::top_level::<UnregisterControllerResponse>).audited(audit_events::unregister_controller),
 ];
 
 pub(super) fn policy(key: i16) -> Option<&'static ApiPolicy> {
@@ -144,12 +143,8 @@ pub(super) fn policy(key: i16) -> Option<&'static ApiPolicy> {
 }
 
 const fn api_policy(key: Api, required: &'static [(Operation, ResourceType)]) -> ApiPolicy {
-    raw_key_policy(key as i16, required)
-}
-
-const fn raw_key_policy(key: i16, required: &'static [(Operation, ResourceType)]) -> ApiPolicy {
     ApiPolicy {
-        key,
+        key: key as i16,
         required,
         or_on_cluster: None,
         deny: None,

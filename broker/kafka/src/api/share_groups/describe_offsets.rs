@@ -7,19 +7,22 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup as Asked;
+use kafka_protocol::messages::describe_share_group_offsets_response::{
+    DescribeShareGroupOffsetsResponseGroup as Group, DescribeShareGroupOffsetsResponsePartition as Partition,
+    DescribeShareGroupOffsetsResponseTopic as Topic,
+};
+use kafka_protocol::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 use weir_coordinator::service::share::{MAX_CONCURRENT_STATES, persister};
 use weir_coordinator::share::Key;
 use weir_metrics::Limit;
 use weir_network::connection::{Outcome, Request};
-use weir_wire::codec_gaps::describe_share_group_offsets::{self as codec, Group, Partition, Topic};
 
 use super::check_feature;
 use crate::api::Context;
-use crate::api::group_response::without_client_id;
+use crate::api::group_response::{encode, without_client_id};
 use crate::api::guard::{Authorizer, denial_message};
 use crate::api::response_budget::{MAX_ITEMS, TOO_LARGE, check_count, weighted_count};
 
@@ -27,7 +30,7 @@ use crate::api::response_budget::{MAX_ITEMS, TOO_LARGE, check_count, weighted_co
 const LAG_VERSION: i16 = 1;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body = or_close!(codec::decode(&request.body));
+    let body: DescribeShareGroupOffsetsRequest = or_close!(request.decode());
     let keys_of = |group: &Asked| {
         let topics = group.topics.iter().flatten();
         weighted_count(&group.group_id, topics.map(|topic| topic.partitions.len().max(1)).sum())
@@ -55,13 +58,28 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
                 )
                 .await;
             }
-            let id = query.group_id.clone();
-            groups.push(Group { id, topics });
+            let group = Group::default().with_group_id(query.group_id.clone());
+            groups.push(match topics {
+                Ok(topics) => group.with_topics(topics),
+                // Kafka sends no message with this error.
+                Err(error @ ResponseError::GroupAuthorizationFailed) => group.with_error_code(error.code()),
+                Err(error) => group
+                    .with_error_code(error.code())
+                    .with_error_message(Some(error.to_string().into())),
+            });
         }
-        let response = codec::encode(&header, &groups);
-        let failed = groups.iter().any(Group::has_failed);
-        response.map(|response| response.failed(failed)).into()
+        let failed = groups.iter().any(has_error);
+        encode(
+            &header,
+            &DescribeShareGroupOffsetsResponse::default().with_groups(groups),
+            failed,
+        )
     })
+}
+
+fn has_error(group: &Group) -> bool {
+    let mut partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
+    group.error_code != 0 || partitions.any(|partition| partition.error_code != 0)
 }
 
 /// Lists the partitions to describe, without offsets, and with unknown topics last. A request for all partitions is
@@ -75,10 +93,10 @@ fn list_partitions(
     check_feature(context)?;
     authorizer.check_group(&query.group_id)?;
     let image = context.node.image();
-    let topic = |name: TopicName, id: Uuid, indexes: &[i32]| Topic {
-        name,
-        id,
-        partitions: indexes.iter().map(|&index| Partition::unknown(index)).collect(),
+    let topic = |name: TopicName, id: Uuid, indexes: &[i32]| {
+        let unknown = |index: &i32| Partition::default().with_partition_index(*index).with_start_offset(-1);
+        let topic = Topic::default().with_topic_name(name).with_topic_id(id);
+        topic.with_partitions(indexes.iter().map(unknown).collect())
     };
     let mut topics = Vec::new();
     if let Some(named) = &query.topics {
@@ -91,11 +109,12 @@ fn list_partitions(
                 &it.partitions,
             );
             for partition in &mut topic.partitions {
-                partition.error = denied.map(|error| (error, denial_message(error).to_string()));
+                partition.error_code = denied.map_or(0, |error| error.code());
+                partition.error_message = denied.map(|error| denial_message(error).to_string().into());
             }
             topics.push(topic);
         }
-        topics.sort_by_key(|topic| topic.id.is_nil());
+        topics.sort_by_key(|topic| topic.topic_id.is_nil());
     } else if *budget > 0 {
         let coordinator = context.coordinators.find(&query.group_id)?;
         for (id, indexes) in coordinator.read(|shard| shard.share_partitions(&query.group_id))? {
@@ -121,8 +140,8 @@ fn list_partitions(
 async fn load_offsets(context: &Arc<Context>, group_id: &str, topics: &mut [Topic], with_lag: bool) {
     let group: Arc<str> = group_id.into();
     let mut wanted = Vec::new();
-    for topic in topics.iter_mut().filter(|topic| !topic.id.is_nil()) {
-        wanted.extend(topic.partitions.iter_mut().map(|partition| (topic.id, partition)));
+    for topic in topics.iter_mut().filter(|topic| !topic.topic_id.is_nil()) {
+        wanted.extend(topic.partitions.iter_mut().map(|partition| (topic.topic_id, partition)));
     }
     for chunk in wanted.chunks_mut(MAX_CONCURRENT_STATES) {
         let mut pending = Vec::with_capacity(chunk.len());
@@ -130,7 +149,7 @@ async fn load_offsets(context: &Arc<Context>, group_id: &str, topics: &mut [Topi
             let key = Key {
                 group: Arc::clone(&group),
                 topic_id: *topic_id,
-                partition: partition.index,
+                partition: partition.partition_index,
             };
             pending.push(describe(context, key, partition, with_lag));
         }
@@ -152,6 +171,8 @@ async fn describe(context: &Arc<Context>, key: Key, partition: &mut Partition, w
             let behind = end.saturating_sub(summary.start_offset);
             partition.lag = behind.saturating_sub(summary.delivery_complete_count.into());
         }
-        Err(refused) => partition.error = Some((refused.error, refused.message)),
+        Err(refused) => {
+            (partition.error_code, partition.error_message) = (refused.error.code(), Some(refused.message.into()))
+        }
     }
 }

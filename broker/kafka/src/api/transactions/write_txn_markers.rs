@@ -4,17 +4,17 @@
 
 use std::sync::Arc;
 
-use weir_coordinator::codec::write_txn_markers as codec;
-use weir_coordinator::service::transaction::write_txn_markers;
+use kafka_protocol::messages::WriteTxnMarkersRequest;
+use weir_coordinator::service::transaction::{Markers, write_txn_markers};
 use weir_network::connection::{Outcome, Request};
 
 use crate::api::Context;
-use crate::api::group_response::without_client_id;
+use crate::api::group_response::{encode, without_client_id};
 use crate::api::response_budget::check_count;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let header = without_client_id(&request.header);
-    let all = or_close!(codec::decode(&request.body, header.api_version));
+    let all = Markers::from_request(or_close!(request.decode::<WriteTxnMarkersRequest>()));
     or_close!(check_count(
         &context.limits,
         all.iter().map(|it| it.partitions.len()).sum()
@@ -22,7 +22,6 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     let written = write_txn_markers(&**context, all, context.authorizer(&request).check_cluster());
     Outcome::later(async move {
         let (response, failed) = written.await;
-        let encoded = codec::encode(&header, &response);
-        encoded.map(|response| response.failed(failed)).into()
+        encode(&header, &response, failed)
     })
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kafka_protocol::messages::*;
-use kafka_protocol::protocol::{Decodable, Message, StrBytes};
+use kafka_protocol::protocol::{Decodable, StrBytes};
 use node::metadata::image::ResourceType;
 use security::acl::CLUSTER;
 use weir_network::connection::Request;
@@ -209,10 +209,9 @@ pub(in crate::api::guard) fn update_features(_: &Context, request: &Request) -> 
     single_event::<UpdateFeaturesResponse>(cluster_resource(), format_detail_list("set", levels))
 }
 
-/// UnregisterController has the same wire format as UnregisterBroker.
 pub(in crate::api::guard) fn unregister_controller(_: &Context, request: &Request) -> Option<AuditEvents> {
-    let id = request.decode::<UnregisterBrokerRequest>().ok()?.broker_id.0;
-    single_event::<UnregisterBrokerResponse>(format!("Controller:{id}"), None)
+    let id = request.decode::<UnregisterControllerRequest>().ok()?.controller_id;
+    single_event::<UnregisterControllerResponse>(format!("Controller:{id}"), None)
 }
 
 pub(in crate::api::guard) fn add_raft_voter(_: &Context, request: &Request) -> Option<AuditEvents> {
@@ -233,7 +232,7 @@ pub(in crate::api::guard) fn unregister_broker(_: &Context, request: &Request) -
 /// The only event of a request whose result is the top-level error of its response `R`.
 fn single_event<R>(resource: impl Into<Arc<str>>, detail: Option<String>) -> Option<AuditEvents>
 where
-    R: ErrorFields + Decodable + Message + 'static,
+    R: ErrorFields + Decodable + 'static,
 {
     let result = |mut response: R| vec![request_result(*response.error_fields().0)];
     Some(AuditEvents::new([request_event(resource, detail)], result))

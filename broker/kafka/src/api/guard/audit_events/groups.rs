@@ -5,7 +5,6 @@ use std::sync::Arc;
 use kafka_protocol::messages::*;
 use weir_network::audit::Kind;
 use weir_network::connection::Request;
-use weir_wire::codec_gaps;
 
 use super::{AuditEvents, format_detail_list, keyed_event, keyed_result, request_result, summarize_error_codes};
 use crate::api::Context;
@@ -15,19 +14,14 @@ fn group_resource(id: &str) -> Arc<str> {
 }
 
 pub(in crate::api::guard) fn delete_groups(_: &Context, request: &Request) -> Option<AuditEvents> {
-    let body = codec_gaps::delete_groups::decode(&request.body, request.header.api_version).ok()?;
+    let body: DeleteGroupsRequest = request.decode().ok()?;
     let events = body
         .groups_names
         .iter()
         .map(|id| keyed_event(id, group_resource(id), None));
-    Some(AuditEvents::with_response_decoder(events, |body, version| {
-        let results = codec_gaps::delete_groups::decode_response(body, version).ok()?.results;
-        Some(
-            results
-                .iter()
-                .map(|it| keyed_result(&it.group_id, it.error_code))
-                .collect(),
-        )
+    Some(AuditEvents::new(events, |response: DeleteGroupsResponse| {
+        let results = response.results.iter();
+        results.map(|it| keyed_result(&it.group_id, it.error_code)).collect()
     }))
 }
 
@@ -57,7 +51,7 @@ pub(in crate::api::guard) fn leave_group(_: &Context, request: &Request) -> Opti
 
 /// Audits only commits from outside the group, which have no generation.
 pub(in crate::api::guard) fn offset_commit(context: &Context, request: &Request) -> Option<AuditEvents> {
-    let body = codec_gaps::offset_commit::decode(&request.body, request.header.api_version).ok();
+    let body = request.decode::<OffsetCommitRequest>().ok();
     let body = body.filter(|body| body.generation_id_or_member_epoch < 0)?;
     let (group, image) = (group_resource(&body.group_id), context.node.image());
     let topics = body.topics.iter().filter(|topic| !topic.partitions.is_empty());

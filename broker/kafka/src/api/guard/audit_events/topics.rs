@@ -3,6 +3,7 @@
 use client::admin::SURVIVOR_TAG;
 use kafka_protocol::messages::*;
 use node::metadata::image::ResourceType;
+use weir_coordinator::service::transaction::Markers;
 use weir_coordinator::transaction::by_topic;
 use weir_network::connection::Request;
 
@@ -82,7 +83,7 @@ pub(in crate::api::guard) fn delete_records(_: &Context, request: &Request) -> O
 }
 
 pub(in crate::api::guard) fn write_txn_markers(_: &Context, request: &Request) -> Option<AuditEvents> {
-    let all = weir_coordinator::codec::write_txn_markers::decode(&request.body, request.header.api_version).ok()?;
+    let all = Markers::from_request(request.decode().ok()?);
     let events = all.iter().flat_map(|markers| {
         let producer = markers.marker.producer_id;
         let ending = if markers.marker.commits { "commit" } else { "abort" };

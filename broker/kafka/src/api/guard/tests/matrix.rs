@@ -92,7 +92,7 @@ impl Matrix<'_> {
                     _ => 53,
                 });
             let client = Client::new(self.node, &format!("{rights:?}"), &rights).await;
-            for version in api.min..=api.max.min(R::VERSIONS.max) {
+            for version in api.min..=api.max {
                 let Some(request) = request(version) else { continue };
                 let answer = format!("{:?}", client.call(version, &request).await);
                 let has_code = |code: &i16| {
@@ -623,16 +623,8 @@ async fn cluster(m: &mut Matrix<'_>) {
     m.check(&[ADMIN], |_| RemoveRaftVoterRequest::default()).await;
     m.check(&[ADMIN], |_| message!(UnregisterBrokerRequest { broker_id: 9.into() }))
         .await;
-    // The codec lacks UnregisterController, whose messages have the same layout.
-    let key = weir_wire::versions::UNREGISTER_CONTROLLER;
-    m.covered.insert(key);
-    for (rights, code) in [(DESCRIBE_CLUSTER, 31), (ADMIN, 136)] {
-        let client = Client::new(m.node, &format!("{:?}", [rights]), &[rights]).await;
-        let response = client
-            .call_as(key, 0, &message!(UnregisterBrokerRequest { broker_id: 9.into() }))
-            .await;
-        assert_eq!(response.error_code, code);
-    }
+    m.check(&[ADMIN], |_| message!(UnregisterControllerRequest { controller_id: 9 }))
+        .await;
 }
 
 /// Must run last, because it starts the coordinators and deletes topic `t`.

@@ -99,11 +99,7 @@ impl<'a> Client<'a> {
     }
 
     async fn call<R: CodecRequest>(&self, version: i16, body: &R) -> R::Response {
-        self.call_as(R::KEY, version, body).await
-    }
-
-    /// Sends a body under another API key, whose messages have the same layout.
-    async fn call_as<R: CodecRequest>(&self, key: i16, version: i16, body: &R) -> R::Response {
+        let key = R::KEY;
         let mut request = request(key, version, body);
         request.connection = self.connection.clone();
         match self.node.settled(request).await {
