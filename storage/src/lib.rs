@@ -21,6 +21,7 @@ pub mod log;
 pub mod memory;
 pub mod offset_index;
 pub mod planted;
+pub mod primitives;
 pub mod producer_state;
 pub mod record_batch;
 pub mod ring;

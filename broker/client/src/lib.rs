@@ -2,12 +2,10 @@
 //!
 //! Invariant: bytes from a broker never cause a panic or unbounded buffering. A response is at most
 //! [`MAX_ANSWER_BYTES`] long and is read incrementally; a batch decompresses to at most [`MAX_DECOMPRESSED_BYTES`].
-//! (The codec crate preallocates for any array length in a response, but the binary's allocator only reserves address
-//! space for that.)
 //!
 //! [`connection`] sends requests over one socket and correlates the responses; [`cluster`] tracks the brokers and
 //! retries requests; [`admin`], [`produce`] and [`consume`] build the requests. [`schema`] validates each message
-//! before decoding, and the broker uses it for requests too. [`streams`] has the messages that the codec lacks.
+//! before decoding, and the broker uses it for requests too.
 
 mod address;
 pub mod admin;
@@ -17,9 +15,7 @@ pub mod consume;
 pub mod error;
 pub mod member;
 pub mod produce;
-pub mod reader;
 pub mod schema;
-pub mod streams;
 mod versions;
 
 #[cfg(test)]
@@ -29,7 +25,6 @@ pub use address::in_words;
 pub use cluster::{Cluster, Delay, Effect, Options, Way};
 pub use connection::{Connection, MAX_ANSWER_BYTES};
 pub use error::{ClientError, ErrorCode};
-pub use reader::DecodeError;
 
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;

@@ -1,14 +1,14 @@
 //! The coordinators' records as text, for `weir log dump`.
 
 use bytes::Bytes;
+use weir_wire::DecodeError;
 
 use crate::group::records::{GroupMetadata, GroupRecordKey, Key, RecordKind, read_key, read_offset_value};
-use crate::machine::RecordError;
 use crate::share::state::{self, Span};
 use crate::transaction::record;
 
 /// Describes a record of `__transaction_state`.
-pub fn transaction(key: Option<&Bytes>, value: Option<&Bytes>) -> Result<String, RecordError> {
+pub fn transaction(key: Option<&Bytes>, value: Option<&Bytes>) -> Result<String, DecodeError> {
     let Some(id) = record::read_key(key.map_or(&[], |key| key))? else {
         return Ok("record of an unknown type".to_owned());
     };
@@ -29,7 +29,7 @@ pub fn transaction(key: Option<&Bytes>, value: Option<&Bytes>) -> Result<String,
 }
 
 /// Describes a record of `__share_group_state`.
-pub fn share(key: Option<&Bytes>, value: Option<&Bytes>) -> Result<String, RecordError> {
+pub fn share(key: Option<&Bytes>, value: Option<&Bytes>) -> Result<String, DecodeError> {
     let Some((kind, key)) = state::record::read_key(key.map_or(&[], |key| key))? else {
         return Ok("record of an unknown type".to_owned());
     };

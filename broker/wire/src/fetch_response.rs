@@ -6,9 +6,9 @@
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
+use super::Writer;
 use super::header::RequestHeader;
 use super::response::{EncodeError, Part, Response, set_size};
-use super::writer::Writer;
 
 /// A Fetch response. Fields that the request's version lacks are not encoded.
 #[derive(Debug, Default)]

@@ -8,8 +8,9 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::StrBytes;
 
-use super::reader::{DecodeError, Reader};
+use super::request::read_shared_string;
 use super::versions::{self, ApiSpec};
+use crate::{DecodeError, Reader};
 
 #[derive(Debug, Clone)]
 pub struct RequestHeader {
@@ -62,8 +63,12 @@ impl RequestHeader {
                 max,
             });
         }
-        let client_id = Reader::new(frame, false).nullable_string()?;
-        Reader::new(frame, api.is_flexible(version)).skip_tagged_fields()?;
+        let mut reader = Reader::new(frame, false);
+        let client_id = read_shared_string(&mut reader, frame)?;
+        let mut reader = Reader::new(reader.rest(), api.is_flexible(version));
+        reader.skip_tagged_fields()?;
+        let header_rest = frame.len() - reader.remaining();
+        frame.advance(header_rest);
         Ok(Self {
             api,
             api_version: version,

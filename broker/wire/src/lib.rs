@@ -14,11 +14,9 @@ pub mod request;
 pub mod response;
 mod throttle;
 pub mod versions;
-pub mod writer;
 
-pub use client::{ErrorCode, reader, schema};
+pub use client::{ErrorCode, schema};
 pub use header::{HeaderError, RequestHeader};
-pub use reader::DecodeError;
 pub use response::{BodyWriter, EncodeError, Part, Response};
+pub use storage::primitives::{DecodeError, Reader, Writer};
 pub use versions::ApiSpec;
-pub use writer::Writer;

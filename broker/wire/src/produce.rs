@@ -11,8 +11,9 @@ use storage::record_batch::HEADER_LEN;
 use uuid::Uuid;
 
 use super::header::RequestHeader;
-use super::reader::{DecodeError, Reader};
+use super::request::read_shared_string;
 use super::response::{EncodeError, Response};
+use crate::{DecodeError, Reader};
 
 /// Maximum partitions (and topics) in one Produce request. A client sends at most one batch per partition that the
 /// broker leads. At this limit the decoded request takes about 10 MB in addition to its frame.
@@ -55,9 +56,8 @@ pub struct ProducePartition {
 /// Decodes the body of a Produce request.
 pub fn decode(body: &Bytes, version: i16) -> Result<ProduceRequest, DecodeError> {
     let flexible = version >= 9;
-    let mut body = body.clone();
-    let mut reader = Reader::new(&mut body, flexible);
-    let transactional_id = reader.nullable_string()?;
+    let mut reader = Reader::new(body, flexible);
+    let transactional_id = read_shared_string(&mut reader, body)?;
     let acks = reader.i16()?;
     let timeout_ms = reader.i32()?;
     // Minimum encoded sizes. A topic has a name or id, a count and tags; a partition has an index, a length and tags.
@@ -74,14 +74,15 @@ pub fn decode(body: &Bytes, version: i16) -> Result<ProduceRequest, DecodeError>
         let (name, id) = if version >= 13 {
             (StrBytes::new(), reader.uuid()?)
         } else {
-            (reader.string()?, Uuid::nil())
+            let name = read_shared_string(&mut reader, body)?;
+            (name.ok_or(DecodeError::NegativeLength(-1))?, Uuid::nil())
         };
         let count = check_element_count(reader.count(min_partition_len)?, left)?;
         left -= count;
         let mut partitions = Vec::with_capacity(count);
         for _ in 0..count {
             let index = reader.i32()?;
-            let records = reader.nullable_bytes()?;
+            let records = reader.nullable_bytes()?.map(|records| body.slice_ref(records));
             if records.as_ref().is_none_or(|records| records.len() < HEADER_LEN) {
                 without_batch = check_element_count(without_batch + 1, MAX_WITHOUT_BATCH)?;
             }

@@ -7,10 +7,10 @@
 //! one byte on the wire but 32 or more when decoded, so the number of fields is also limited to [`MAX_FIELDS`].
 
 use bytes::Bytes;
-use kafka_protocol::protocol::Request;
+use kafka_protocol::protocol::{Request, StrBytes};
 
-use super::reader::DecodeError;
 use super::schema;
+use crate::{DecodeError, Reader};
 
 /// Maximum fields per request; a length and its content count separately. Each takes up to about 60 bytes when decoded.
 pub const MAX_FIELDS: usize = 1 << 20;
@@ -19,6 +19,15 @@ pub const MAX_FIELDS: usize = 1 << 20;
 pub fn decode<T: Request>(body: &Bytes, version: i16) -> Result<T, DecodeError> {
     schema::check_request(T::KEY, version, body, MAX_FIELDS)?;
     T::decode(&mut body.clone(), version).map_err(|error| DecodeError::Codec(error.to_string()))
+}
+
+/// Reads a nullable string as a slice of `frame`, which must contain the reader's input.
+#[inline]
+pub(crate) fn read_shared_string(reader: &mut Reader<'_>, frame: &Bytes) -> Result<Option<StrBytes>, DecodeError> {
+    let text = reader
+        .nullable_string_bytes()?
+        .map(|text| StrBytes::from_utf8(frame.slice_ref(text)));
+    text.transpose().map_err(|_| DecodeError::NotUtf8)
 }
 
 #[cfg(test)]

@@ -9,8 +9,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::protocol::Encodable;
 use storage::disk::DiskFile;
 
+use super::Writer;
 use super::header::RequestHeader;
-use super::writer::Writer;
 
 /// Length of a frame's size prefix.
 pub(super) const SIZE_LEN: usize = 4;

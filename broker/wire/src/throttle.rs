@@ -105,8 +105,7 @@ impl Response {
 
 /// The position after an ApiVersions response's API list, which follows the error code and has three i16s per API.
 fn api_keys_end(frame: &Bytes, body: usize, is_flexible: bool) -> Option<usize> {
-    let mut list = frame.slice(body + 2..);
-    let mut reader = super::reader::Reader::new(&mut list, is_flexible);
+    let mut reader = crate::Reader::new(frame.get(body + 2..)?, is_flexible);
     let entry_len = 6 + usize::from(is_flexible);
     let count = reader.count(entry_len).ok()?;
     Some(frame.len() - reader.remaining() + count * entry_len)

@@ -11,12 +11,12 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::{BufMut, Bytes};
+use client::MAX_DECOMPRESSED_BYTES;
 use client::admin::TopicPartition;
-use client::reader::Reader;
-use client::{DecodeError, MAX_DECOMPRESSED_BYTES};
 use jiff::Timestamp;
 use node::{Seed, SeedLog};
 use storage::compression::Codec;
+use storage::primitives::{DecodeError, Reader};
 use storage::record_batch::{BatchBuilder, BatchHeader, Record, Records};
 use tables::WatchPlace;
 use uuid::Uuid;
@@ -48,7 +48,7 @@ pub(super) async fn write(
     for (key, record) in latest_commits(store, range).await? {
         let new = record
             .value
-            .map(|value| rewrite_commit(key.clone(), value, ends, now_ms))
+            .map(|value| rewrite_commit(&key, &value, ends, now_ms))
             .transpose();
         if let Some((group, value)) = new.map_err(|error| range.corrupt_at(record.offset, error))?.flatten() {
             records.push((key, value.into()));
@@ -118,28 +118,28 @@ async fn latest_commits(store: &Store, range: &RestoreRange) -> Result<LatestByK
 
 /// Returns the group and the new value for an offset commit, or `None` if its partition is not restored.
 fn rewrite_commit(
-    mut key: Bytes,
-    mut value: Bytes,
+    key: &[u8],
+    value: &[u8],
     ends: &LogEnds,
     now_ms: i64,
 ) -> Result<Option<(String, Vec<u8>)>, DecodeError> {
-    let mut key = Reader::new(&mut key, false);
+    let mut key = Reader::new(key, false);
     let (_, group, topic, index) = (key.i16()?, key.string()?, key.string()?, key.i32()?);
-    let version = Reader::new(&mut value, false).i16()?;
-    let mut value = Reader::new(&mut value, version >= 4);
+    let mut value = Reader::new(value, false);
+    let version = value.version("an offset commit", 4)?;
     let offset = value.i64()?;
     if version >= 3 {
         value.i32()?;
     }
     let (metadata, _committed_ms) = (value.string()?, value.i64()?);
     let topic_id = value.tagged_field(TOPIC_ID_TAG)?;
-    let is_same = |(id, _): &&(Uuid, i64)| topic_id.as_ref().is_none_or(|tag| tag[..] == id.as_bytes()[..]);
+    let is_same = |(id, _): &&(Uuid, i64)| topic_id.as_ref().is_none_or(|tag| tag.rest()[..] == id.as_bytes()[..]);
     let Some((_, end)) = ends.get(&(topic.to_string(), index)).filter(is_same) else {
         return Ok(None);
     };
     Ok(Some((
         group.to_string(),
-        self::encode_value(offset.min(*end), &metadata, now_ms),
+        self::encode_value(offset.min(*end), metadata, now_ms),
     )))
 }
 

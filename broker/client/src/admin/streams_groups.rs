@@ -1,12 +1,15 @@
-//! StreamsGroupDescribe 0.
+//! StreamsGroupDescribe 0–1.
 
 use std::collections::BTreeSet;
+
+use kafka_protocol::messages::StreamsGroupDescribeRequest;
+use kafka_protocol::messages::streams_group_describe_response::{Member, Subtopology};
 
 use super::groups::{GroupDescription, GroupMember, is_other_group_type};
 use super::offsets::TopicPartition;
 use crate::cluster::Cluster;
 use crate::error::{ClientError, check_error_code, only_entry};
-use crate::streams::{DescribedMember, DescribedSubtopology, StreamsGroupDescribeRequest};
+use crate::str_bytes;
 
 impl Cluster {
     /// Describes a streams group, or returns `None` if there is none. A member's partitions are the inputs of its
@@ -16,10 +19,7 @@ impl Cluster {
         if connection.version::<StreamsGroupDescribeRequest>().is_err() {
             return Ok(None);
         }
-        let request = StreamsGroupDescribeRequest {
-            group_ids: vec![name.into()],
-            include_authorized_operations: false,
-        };
+        let request = StreamsGroupDescribeRequest::default().with_group_ids(vec![str_bytes(name).into()]);
         let found = only_entry(connection.call(&request).await?.groups, connection.peer(), name)?;
         if is_other_group_type(found.error_code) {
             return Ok(None);
@@ -37,7 +37,7 @@ impl Cluster {
         Ok(Some(GroupDescription {
             state: found.group_state.to_string(),
             kind: "streams",
-            assignor: "sticky".to_owned(),
+            assignor: found.assignor_name.as_deref().unwrap_or("sticky").to_owned(),
             members: members.collect(),
         }))
     }
@@ -45,8 +45,8 @@ impl Cluster {
 
 /// Task N reads partition N of each input topic of its subtopology, if that partition exists.
 fn input_partitions(
-    member: &DescribedMember,
-    subtopologies: &[DescribedSubtopology],
+    member: &Member,
+    subtopologies: &[Subtopology],
     existing: &BTreeSet<TopicPartition>,
 ) -> Vec<TopicPartition> {
     let mut read = Vec::new();

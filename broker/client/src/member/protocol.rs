@@ -8,10 +8,10 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition as Assigned;
 use kafka_protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 use kafka_protocol::protocol::Encodable;
+use storage::primitives::{DecodeError, Reader};
 
 use crate::admin::TopicPartition;
-use crate::reader::Reader;
-use crate::{DecodeError, str_bytes, topic_name};
+use crate::{str_bytes, topic_name};
 
 /// Version 0 has all fields that this client needs.
 const VERSION: i16 = 0;
@@ -24,12 +24,11 @@ pub(super) fn encode_subscription(topics: &[String]) -> Bytes {
 
 /// Returns the subscribed topics, or an empty list if the bytes are malformed.
 pub(super) fn decode_subscription(subscription: &Bytes) -> Vec<String> {
-    let mut bytes = subscription.clone();
-    let mut reader = Reader::new(&mut bytes, false);
+    let mut reader = Reader::new(subscription, false);
     let mut read = || {
         let _version = reader.i16()?;
         (0..reader.count(2)?)
-            .map(|_| Ok(reader.string()?.to_string()))
+            .map(|_| Ok(reader.string()?.to_owned()))
             .collect::<Result<_, DecodeError>>()
     };
     read().unwrap_or_default()
@@ -52,12 +51,11 @@ pub(super) fn encode_assignment(partitions: &[TopicPartition]) -> Bytes {
 
 /// Returns `None` if the bytes are not a consumer assignment.
 pub(crate) fn decode_assignment(assignment: &Bytes) -> Option<Vec<TopicPartition>> {
-    let mut bytes = assignment.clone();
-    let mut reader = Reader::new(&mut bytes, false);
+    let mut reader = Reader::new(assignment, false);
     let _version = reader.i16().ok()?;
     let mut partitions = Vec::new();
     for _ in 0..reader.count(6).ok()? {
-        let topic = reader.string().ok()?.to_string();
+        let topic = reader.string().ok()?.to_owned();
         for _ in 0..reader.count(4).ok()? {
             partitions.push((topic.clone(), reader.i32().ok()?));
         }

@@ -13,8 +13,8 @@ mod validate;
 use std::sync::{LazyLock, OnceLock};
 
 use bytes::Buf;
+use storage::primitives::DecodeError;
 
-use super::reader::DecodeError;
 use plan::ValidationStep;
 
 /// The schema table. `messages.py` documents its format.

@@ -4,9 +4,9 @@
 //! are rejected, because the codec would then read counts that were never validated.
 
 use bytes::Buf;
+use storage::primitives::{DecodeError, read_count, read_length, read_varint, remaining_after, skip};
 
 use super::plan::ValidationStep;
-use crate::reader::{DecodeError, read_count, read_length, read_varint, remaining_after, skip, truncated};
 
 /// Checks that `bytes` start with a message that matches `steps` and has at most `max_fields` fields.
 pub(super) fn validate_body(
@@ -45,7 +45,7 @@ impl<B: Buf> Validator<'_, B> {
                 }
                 ValidationStep::ErrorCode => {
                     self.count_fields(1)?;
-                    match self.bytes.try_get_i16().map_err(truncated)? {
+                    match self.bytes.try_get_i16()? {
                         0 => {}
                         code => (self.on_error_code)(code),
                     }
@@ -59,7 +59,7 @@ impl<B: Buf> Validator<'_, B> {
                     self.count_fields(1)?;
                     self.validate_array(*min_size as usize, element)?;
                 }
-                ValidationStep::Optional(inner) => match self.bytes.try_get_i8().map_err(truncated)? {
+                ValidationStep::Optional(inner) => match self.bytes.try_get_i8()? {
                     1 => self.validate_steps(inner)?,
                     -1 => {}
                     other => return Err(DecodeError::NegativeLength(other.into())),

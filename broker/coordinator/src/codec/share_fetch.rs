@@ -12,9 +12,8 @@ use crate::share::Refused;
 use crate::share::queue::{AcknowledgeType, Acknowledgement, Acquired};
 use crate::share::sessions::Place;
 use weir_wire::fetch_response::{NodeEndpoint, write_endpoints};
-use weir_wire::reader::{DecodeError, Reader};
 use weir_wire::request::MAX_FIELDS;
-use weir_wire::{EncodeError, Part, RequestHeader, Response, Writer, schema};
+use weir_wire::{DecodeError, EncodeError, Part, Reader, RequestHeader, Response, Writer, schema};
 
 /// The first version with lock renewal and with an acquire mode for an exact number of records.
 const LOCK_RENEWAL_VERSION: i16 = 2;
@@ -58,11 +57,10 @@ pub struct Limits {
 pub fn decode(header: &RequestHeader, body: &Bytes) -> Result<ShareRequest, DecodeError> {
     let (is_fetch, version) = (header.api.is(ApiKey::ShareFetch), header.api_version);
     schema::check_request(header.api.key, version, body, MAX_FIELDS)?;
-    let mut body = body.clone();
-    let reader = &mut Reader::new(&mut body, true);
+    let reader = &mut Reader::new(body, true);
     let mut request = ShareRequest {
-        group: reader.nullable_string()?.as_deref().map(Arc::from),
-        member: reader.nullable_string()?.as_deref().map(Arc::from),
+        group: reader.nullable_string()?.map(Arc::from),
+        member: reader.nullable_string()?.map(Arc::from),
         epoch: reader.i32()?,
         ..ShareRequest::default()
     };
@@ -89,7 +87,7 @@ pub fn decode(header: &RequestHeader, body: &Bytes) -> Result<ShareRequest, Deco
         request.places.extend(places);
     }
     if is_fetch {
-        reader.structures(1, |reader| {
+        reader.structures(|reader| {
             let topic_id = reader.uuid()?;
             (0..reader.count(4)?).try_for_each(|_| reader.i32().map(|index| request.forgotten.push((topic_id, index))))
         })?;
@@ -106,7 +104,7 @@ fn read_acknowledgements(
 ) -> Result<Result<Vec<Acknowledgement>, Refused>, DecodeError> {
     let (mut acks, mut problem) = (Vec::<Acknowledgement>::new(), None);
     let mut previous = -1;
-    reader.structures(1, |reader| {
+    reader.structures(|reader| {
         let (first, last, count) = (reader.i64()?, reader.i64()?, reader.count(1)?);
         *budget = budget
             .checked_sub(count)

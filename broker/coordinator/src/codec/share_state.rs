@@ -19,9 +19,8 @@ use uuid::Uuid;
 use crate::share::state::record::put_spans;
 use crate::share::state::{EpochEnd, Fence, OrderId, Span, StateRequest, Stored, UNSET};
 use crate::share::{Key, Refused};
-use weir_wire::reader::{DecodeError, Reader};
 use weir_wire::request::MAX_FIELDS;
-use weir_wire::{Writer, schema};
+use weir_wire::{DecodeError, Reader, Writer, schema};
 
 /// The first version in which writes and summaries carry the delivery complete count (KIP-1226).
 const DELIVERY_COMPLETE_COUNT_VERSION: i16 = 1;
@@ -51,9 +50,8 @@ pub fn decode_request(
     body: &Bytes,
 ) -> Result<(Arc<str>, ByTopic<StateRequest>), DecodeError> {
     schema::check_request(api as i16, version, body, MAX_FIELDS)?;
-    let mut body = body.clone();
-    let mut reader = Reader::new(&mut body, true);
-    let group = reader.string()?.as_str().into();
+    let mut reader = Reader::new(body, true);
+    let group = reader.string()?.into();
     let mut topics = read_by_topic(&mut reader, |reader| {
         Ok(match api {
             ApiKey::InitializeShareGroupState => StateRequest::Initialize {
@@ -75,9 +73,9 @@ pub fn decode_request(
     if let Some(field) = reader.tagged_field(STRICT_TAG)? {
         let fence = match api {
             ApiKey::InitializeShareGroupState | ApiKey::DeleteShareGroupState => {
-                OrderId::decode(&field).map(Fence::Order)
+                OrderId::decode(field.rest()).map(Fence::Order)
             }
-            ApiKey::ReadShareGroupState => EpochEnd::decode(&field).map(Fence::EpochEnd),
+            ApiKey::ReadShareGroupState => EpochEnd::decode(field.rest()).map(Fence::EpochEnd),
             _ => None,
         };
         for (_, request) in topics.iter_mut().flat_map(|(_, partitions)| partitions) {
@@ -145,8 +143,8 @@ pub fn encode_response(api: ApiKey, version: i16, topics: &ByTopic<StateResult>)
 }
 
 /// Decodes the result of the first partition. State fields that the API does not carry keep their defaults.
-pub fn decode_response(api: ApiKey, version: i16, mut body: Bytes) -> Option<StateResult> {
-    let topics = read_by_topic(&mut Reader::new(&mut body, true), |reader| {
+pub fn decode_response(api: ApiKey, version: i16, body: Bytes) -> Option<StateResult> {
+    let topics = read_by_topic(&mut Reader::new(&body, true), |reader| {
         let (error, message) = (ResponseError::try_from_code(reader.i16()?), reader.nullable_string()?);
         let stored = match api {
             ApiKey::ReadShareGroupState => {
@@ -157,7 +155,7 @@ pub fn decode_response(api: ApiKey, version: i16, mut body: Bytes) -> Option<Sta
             ApiKey::ReadShareGroupStateSummary => read_summary(reader, version)?,
             _ => Stored::default(),
         };
-        let refused = error.map(|error| Refused::new(error, message.as_deref().unwrap_or_default()));
+        let refused = error.map(|error| Refused::new(error, message.unwrap_or_default()));
         Ok(refused.map_or(Ok(Arc::new(stored)), Err))
     });
     let (_, partitions) = topics.ok()?.into_iter().next()?;
@@ -169,9 +167,9 @@ pub(super) fn read_by_topic<T>(
     reader: &mut Reader<'_>,
     mut read: impl FnMut(&mut Reader<'_>) -> Result<T, DecodeError>,
 ) -> Result<ByTopic<T>, DecodeError> {
-    reader.structures(1, |reader| {
+    reader.structures(|reader| {
         let topic_id = reader.uuid()?;
-        let partitions = reader.structures(1, |reader| Ok((reader.i32()?, read(reader)?)))?;
+        let partitions = reader.structures(|reader| Ok((reader.i32()?, read(reader)?)))?;
         Ok((topic_id, partitions))
     })
 }
@@ -208,7 +206,7 @@ fn put_summary(out: &mut Writer, Stored { summary, .. }: &Stored, version: i16) 
 }
 
 fn read_spans(reader: &mut Reader<'_>) -> Result<Vec<Span>, DecodeError> {
-    reader.structures(1, |reader| {
+    reader.structures(|reader| {
         Ok(Span {
             first: reader.i64()?,
             last: reader.i64()?,

@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
-use client::streams::TopologyDescriptionUpdateRequest;
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::StreamsGroupTopologyDescriptionUpdateRequest;
 use uuid::Uuid;
 
 use super::{Answer, Coordinator, Coordinators};
@@ -55,7 +55,10 @@ impl Coordinator {
     }
 
     /// See [`Shard::store_topology_description`].
-    pub fn store_topology_description(&self, request: TopologyDescriptionUpdateRequest) -> Result<(), GroupError> {
+    pub fn store_topology_description(
+        &self,
+        request: StreamsGroupTopologyDescriptionUpdateRequest,
+    ) -> Result<(), GroupError> {
         self.read(|_| ())?;
         let mut result = Err(ResponseError::NotCoordinator.into());
         self.update_shard(|shard, _| result = shard.store_topology_description(request));

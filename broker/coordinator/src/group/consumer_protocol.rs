@@ -11,10 +11,9 @@ use std::collections::BTreeSet;
 
 use bytes::{Bytes, BytesMut};
 use uuid::Uuid;
-use weir_wire::Writer;
+use weir_wire::{Reader, Writer};
 
 use super::classic::member::Protocol;
-use crate::machine::Reader;
 
 /// The newest known version of both formats. Later versions only append fields.
 const NEWEST_VERSION: i16 = 3;
@@ -25,11 +24,11 @@ pub(crate) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 /// Adds a subscription's topics to `topics`; returns `None` if it is malformed. Works for all versions, because version
 /// 0 is a prefix of the others.
 pub(crate) fn add_subscribed_topics(subscription: &[u8], topics: &mut BTreeSet<String>) -> Option<()> {
-    let mut reader = Reader::new(subscription);
+    let mut reader = Reader::new(subscription, false);
     read_version(&mut reader)?;
-    let count = reader.int32("topics").ok()?;
+    let count = reader.i32().ok()?;
     for _ in 0..u32::try_from(count).ok()? {
-        let topic = reader.string("topic").ok()?;
+        let topic = reader.string().ok()?;
         topics.insert(topic.to_owned());
     }
     Some(())
@@ -51,9 +50,9 @@ pub(crate) struct Assignment<'a> {
 
 /// Returns `None` if the subscription is malformed.
 pub(crate) fn read_subscription(bytes: &[u8]) -> Option<Subscription<'_>> {
-    let reader = &mut Reader::new(bytes);
+    let reader = &mut Reader::new(bytes, false);
     let version = read_version(reader)?;
-    let topics = read_array(reader, |reader| reader.string("topic").ok())?;
+    let topics = read_array(reader, |reader| reader.string().ok())?;
     read_user_data(reader)?;
     let owned = if version >= 1 {
         read_partitions(reader)?
@@ -61,10 +60,10 @@ pub(crate) fn read_subscription(bytes: &[u8]) -> Option<Subscription<'_>> {
         Vec::new()
     };
     if version >= 2 {
-        reader.int32("generation").ok()?;
+        reader.i32().ok()?;
     }
     let rack = if version >= 3 {
-        reader.nullable_string("rack").ok()?
+        reader.nullable_string().ok()?
     } else {
         None
     };
@@ -74,7 +73,7 @@ pub(crate) fn read_subscription(bytes: &[u8]) -> Option<Subscription<'_>> {
 
 /// Returns `None` if the assignment is malformed.
 pub(crate) fn read_assignment(bytes: &[u8]) -> Option<Assignment<'_>> {
-    let reader = &mut Reader::new(bytes);
+    let reader = &mut Reader::new(bytes, false);
     read_version(reader)?;
     Some(Assignment {
         partitions: read_partitions(reader)?,
@@ -89,7 +88,7 @@ pub(crate) fn encode_assignment<'a>(
 ) -> Bytes {
     let version = protocols
         .first()
-        .and_then(|first| read_version(&mut Reader::new(&first.metadata)));
+        .and_then(|first| read_version(&mut Reader::new(&first.metadata, false)));
     let topics: Vec<_> = topics.collect();
     let mut out = Writer::new(BytesMut::new(), false);
     out.i16(version.unwrap_or(0).min(NEWEST_VERSION));
@@ -103,23 +102,23 @@ pub(crate) fn encode_assignment<'a>(
 }
 
 fn read_version(reader: &mut Reader<'_>) -> Option<i16> {
-    reader.int16("version").ok().filter(|version| *version >= 0)
+    reader.i16().ok().filter(|version| *version >= 0)
 }
 
 fn read_array<'a, T>(reader: &mut Reader<'a>, item: impl Fn(&mut Reader<'a>) -> Option<T>) -> Option<Vec<T>> {
-    let count = u32::try_from(reader.int32("count").ok()?).ok()?;
+    let count = u32::try_from(reader.i32().ok()?).ok()?;
     (0..count).map(|_| item(reader)).collect()
 }
 
 fn read_partitions<'a>(reader: &mut Reader<'a>) -> Option<Vec<(&'a str, Vec<i32>)>> {
     read_array(reader, |reader| {
-        let topic = reader.string("topic").ok()?;
-        Some((topic, read_array(reader, |reader| reader.int32("partition").ok())?))
+        let topic = reader.string().ok()?;
+        Some((topic, read_array(reader, |reader| reader.i32().ok())?))
     })
 }
 
 /// Treats null as empty.
 fn read_user_data<'a>(reader: &mut Reader<'a>) -> Option<&'a [u8]> {
-    let length = reader.int32("user data").ok()?;
-    reader.take("user data", usize::try_from(length).unwrap_or(0)).ok()
+    let length = reader.i32().ok()?;
+    reader.take(usize::try_from(length).unwrap_or(0)).ok()
 }

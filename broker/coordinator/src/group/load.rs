@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
+use weir_wire::DecodeError;
 
 use super::appends::{Change, Waiter};
 use super::classic::{ClassicGroup, rebalance};
@@ -12,7 +13,7 @@ use super::records::{self, GroupMetadata, Key};
 use super::runtime::Now;
 use super::shard::Shard;
 use super::{expiry, share};
-use crate::machine::{Machine, RecordError};
+use crate::machine::Machine;
 
 impl Shard {
     /// Replays one committed record. Skips records below [`Shard::applied_offset`] and record types of newer Kafka
@@ -20,7 +21,7 @@ impl Shard {
     ///
     /// # Errors
     /// The record has a known type but is corrupt. The state is unchanged.
-    pub fn load_record(&mut self, key: &[u8], value: Option<&[u8]>, offset: i64) -> Result<(), RecordError> {
+    pub fn load_record(&mut self, key: &[u8], value: Option<&[u8]>, offset: i64) -> Result<(), DecodeError> {
         Machine::load_record(self, key, value, offset, None)
     }
 
@@ -31,7 +32,7 @@ impl Shard {
         value: Option<&[u8]>,
         offset: i64,
         producer_id: Option<i64>,
-    ) -> Result<(), RecordError> {
+    ) -> Result<(), DecodeError> {
         match records::read_key(key)? {
             None => {}
             Some(Key::Offset(key)) => {

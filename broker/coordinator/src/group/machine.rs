@@ -6,8 +6,9 @@ use storage::record_batch::Marker;
 use super::appends::Change;
 use super::{AppendId, Effect, Now, Response, Shard, StateOrder};
 use crate::machine::checkpoint::CheckpointError;
-use crate::machine::{Machine, RecordError, replay_unless_applied};
+use crate::machine::{Machine, replay_unless_applied};
 use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
+use weir_wire::DecodeError;
 
 impl Machine for Shard {
     const TOPIC: &'static str = CONSUMER_OFFSETS_TOPIC;
@@ -57,7 +58,7 @@ impl Machine for Shard {
         value: Option<&[u8]>,
         offset: i64,
         producer_id: Option<i64>,
-    ) -> Result<(), RecordError> {
+    ) -> Result<(), DecodeError> {
         self.applied = replay_unless_applied(self.applied, offset, || self.replay(key, value, offset, producer_id))?;
         Ok(())
     }

@@ -1,8 +1,6 @@
 //! Topic metadata helpers for groups: converting between names and ids, and detecting changes that affect an
 //! assignment.
 
-use std::sync::Arc;
-
 use node::metadata::image::Image;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
@@ -48,11 +46,11 @@ pub(crate) fn resolve_topic_ids(topics: &[(&str, Vec<i32>)], image: &Image) -> V
 /// Hashes the ids, partition counts and replica racks of the named topics that exist. Returns 0 if none does.
 ///
 /// Kafka computes a different hash, so a group that migrates between Kafka and Weir is reassigned once.
-pub(crate) fn metadata_hash<'a>(names: impl Iterator<Item = &'a Arc<str>>, image: &Image) -> i64 {
+pub(crate) fn metadata_hash(names: impl Iterator<Item = impl AsRef<str>>, image: &Image) -> i64 {
     let has_racks = image.brokers().any(|broker| broker.rack.is_some());
     let mut input = Vec::new();
     let mut racks = Vec::new();
-    for topic in names.filter_map(|name| image.topic(name)) {
+    for topic in names.filter_map(|name| image.topic(name.as_ref())) {
         input.extend(topic.id.as_bytes());
         input.extend((topic.partitions.len() as u64).to_be_bytes());
         for partition in topic.partitions.iter().filter(|_| has_racks) {

@@ -11,8 +11,7 @@
 
 use bytes::BufMut;
 use thiserror::Error;
-
-use super::{Reader, RecordError};
+use weir_wire::{DecodeError, Reader};
 
 const MAGIC: &[u8; 4] = b"WGCP";
 const VERSION: i16 = 1;
@@ -21,7 +20,7 @@ const RECORD_COUNT_POSITION: usize = 14;
 const CRC_BYTES: usize = 4;
 
 /// Why a checkpoint cannot be used.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum CheckpointError {
     /// The checksum does not match.
     #[error("checkpoint checksum is {found:#010x}, expected {expected:#010x}")]
@@ -39,7 +38,7 @@ pub enum CheckpointError {
     Version(i16),
     /// A record cannot be decoded.
     #[error(transparent)]
-    Record(#[from] RecordError),
+    Record(#[from] DecodeError),
 }
 
 /// Encodes a checkpoint.
@@ -82,28 +81,28 @@ impl Writer {
 /// Gives each record of a checkpoint to `replay`, with its offset, and returns the applied offset.
 pub(crate) fn read(
     checkpoint: &[u8],
-    mut replay: impl FnMut(i64, &[u8], &[u8]) -> Result<(), RecordError>,
+    mut replay: impl FnMut(i64, &[u8], &[u8]) -> Result<(), DecodeError>,
 ) -> Result<i64, CheckpointError> {
     let (body, crc) = checkpoint
         .split_last_chunk::<CRC_BYTES>()
         .ok_or(CheckpointError::NotACheckpoint)?;
-    let mut reader = Reader::new(body);
-    if reader.take("magic", MAGIC.len())? != MAGIC {
+    let mut reader = Reader::new(body, false);
+    if reader.take(MAGIC.len())? != MAGIC {
         return Err(CheckpointError::NotACheckpoint);
     }
     let (found, expected) = (u32::from_be_bytes(*crc), crc32c::crc32c(body));
     if found != expected {
         return Err(CheckpointError::Checksum { found, expected });
     }
-    let version = reader.int16("version")?;
+    let version = reader.i16()?;
     if version != VERSION {
         return Err(CheckpointError::Version(version));
     }
-    let applied = reader.int64("applied offset")?;
-    for _ in 0..reader.int64("record count")? {
-        let record_offset = reader.int64("record offset")?;
-        let key = reader.bytes("key")?;
-        let value = reader.bytes("value")?;
+    let applied = reader.i64()?;
+    for _ in 0..reader.i64()? {
+        let record_offset = reader.i64()?;
+        let key = reader.bytes()?;
+        let value = reader.bytes()?;
         replay(record_offset, key, value)?;
     }
     Ok(applied)

@@ -4,15 +4,13 @@
 //! are none. It never waits, never looks at a clock, and the same calls always give the same effects.
 
 pub mod checkpoint;
-mod reader;
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use storage::record_batch::{Admitted, Marker};
+use weir_wire::DecodeError;
 
 use checkpoint::CheckpointError;
-pub(crate) use reader::Reader;
-pub use reader::RecordError;
 
 /// Coordinator batches may be this large regardless of `max.message.bytes`, which is meant for producers. A group
 /// change must be one atomic batch, and a group whose change is rejected can never make progress.
@@ -131,7 +129,7 @@ pub trait Machine: Send + 'static {
         value: Option<&[u8]>,
         offset: i64,
         producer_id: Option<i64>,
-    ) -> Result<(), RecordError>;
+    ) -> Result<(), DecodeError>;
 
     /// Replays a transaction marker. Needed only for topics with transactional writes.
     fn load_marker(&mut self, _marker: Marker, _offset: i64) {}
@@ -166,8 +164,8 @@ pub trait Machine: Send + 'static {
 pub(crate) fn replay_unless_applied(
     applied: i64,
     offset: i64,
-    replay: impl FnOnce() -> Result<(), RecordError>,
-) -> Result<i64, RecordError> {
+    replay: impl FnOnce() -> Result<(), DecodeError>,
+) -> Result<i64, DecodeError> {
     if offset < applied {
         return Ok(applied);
     }

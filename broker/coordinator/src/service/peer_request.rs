@@ -7,8 +7,7 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use node::TopicKey;
-use weir_wire::reader::Reader;
-use weir_wire::{RequestHeader, schema, versions};
+use weir_wire::{Reader, RequestHeader, schema, versions};
 
 use super::{Broker, timeout};
 
@@ -59,11 +58,11 @@ impl PeerRequest {
     }
 
     /// Returns the body of a response frame, if it matches the version's schema.
-    pub(super) fn response_body(&self, mut frame: Bytes) -> Option<Bytes> {
-        let mut header = Reader::new(&mut frame, true);
+    pub(super) fn response_body(&self, frame: Bytes) -> Option<Bytes> {
+        let mut header = Reader::new(&frame, true);
         header.i32().and_then(|_| header.skip_tagged_fields()).ok()?;
-        schema::check_response(self.key as i16, self.version, &frame).ok()?;
-        Some(frame)
+        schema::check_response(self.key as i16, self.version, header.rest()).ok()?;
+        Some(frame.slice_ref(header.rest()))
     }
 }
 

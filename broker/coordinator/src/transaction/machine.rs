@@ -8,11 +8,12 @@ use super::entry::InFlight;
 use super::record;
 use super::shard::{Order, Reply, Shard};
 use crate::machine::checkpoint::{self, CheckpointError};
-use crate::machine::{AppendId, Effect, Machine, Now, RecordError, replay_unless_applied};
+use crate::machine::{AppendId, Effect, Machine, Now, replay_unless_applied};
 use node::metadata::topic_name::TRANSACTION_STATE_TOPIC;
+use weir_wire::DecodeError;
 
 impl Shard {
-    fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), RecordError> {
+    fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), DecodeError> {
         let Some(id) = record::read_key(key)? else {
             return Ok(());
         };
@@ -77,7 +78,7 @@ impl Machine for Shard {
         value: Option<&[u8]>,
         offset: i64,
         _: Option<i64>,
-    ) -> Result<(), RecordError> {
+    ) -> Result<(), DecodeError> {
         self.applied = replay_unless_applied(self.applied, offset, || self.replay(key, value))?;
         Ok(())
     }

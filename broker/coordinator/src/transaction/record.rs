@@ -16,8 +16,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 
 use super::state::{Partitions, Producer, Status, Transaction};
-use crate::machine::{Reader, RecordError};
-use weir_wire::Writer;
+use weir_wire::{DecodeError, Reader, Writer};
 
 /// The maximum length of a transactional id in a key.
 pub(super) const MAX_ID_BYTES: usize = i16::MAX as usize;
@@ -79,59 +78,58 @@ fn put_partitions(out: &mut Writer, partitions: &Partitions) {
 }
 
 /// Returns the transactional id; `None` for a record type of a newer Kafka version.
-pub(crate) fn read_key(bytes: &[u8]) -> Result<Option<&str>, RecordError> {
-    let mut reader = Reader::new(bytes);
-    match reader.int16("key version")? {
-        KEY_VERSION => reader.string("transactional id").map(Some),
+pub(crate) fn read_key(bytes: &[u8]) -> Result<Option<&str>, DecodeError> {
+    let mut reader = Reader::new(bytes, false);
+    match reader.i16()? {
+        KEY_VERSION => reader.string().map(Some),
         _ => Ok(None),
     }
 }
 
 /// Returns `None` if the record marks the id as expired.
-pub(crate) fn read_value(bytes: &[u8]) -> Result<Option<Transaction>, RecordError> {
-    let mut reader = Reader::new(bytes);
-    reader.version("value version", "transaction", VALUE_VERSION)?;
-    let unknown = |record, version| RecordError::Version { record, version };
+pub(crate) fn read_value(bytes: &[u8]) -> Result<Option<Transaction>, DecodeError> {
+    let mut reader = Reader::new(bytes, false);
+    reader.version("transaction", VALUE_VERSION)?;
+    let unknown = |record, version| DecodeError::UnknownVersion { record, version };
     let producer = Producer {
-        id: reader.int64("producer id")?,
-        epoch: reader.int16("producer epoch")?,
+        id: reader.i64()?,
+        epoch: reader.i16()?,
     };
-    let timeout_ms = reader.int32("time-out")?;
-    let status = match reader.take("status", 1)?[0] {
+    let timeout_ms = reader.i32()?;
+    let status = match reader.take(1)?[0] {
         STATUS_DEAD => return Ok(None),
         number => *(Status::ALL.get(usize::from(number))).ok_or(unknown("status", number.into()))?,
     };
     let mut stored = Transaction::empty(producer, None, timeout_ms, 0);
     stored.status = status;
     stored.partitions = read_partitions(&mut reader)?;
-    stored.updated_ms = reader.int64("updated")?;
-    stored.started_ms = reader.int64("started")?;
+    stored.updated_ms = reader.i64()?;
+    stored.started_ms = reader.i64()?;
     read_tags(&mut reader, &mut stored)?;
     Ok(Some(stored))
 }
 
-fn read_partitions(reader: &mut Reader<'_>) -> Result<Partitions, RecordError> {
+fn read_partitions(reader: &mut Reader<'_>) -> Result<Partitions, DecodeError> {
     let mut partitions = Partitions::new();
-    reader.struct_array("topics", |reader| {
-        let topic: Arc<str> = reader.string("topic")?.into();
-        for _ in 0..reader.length("partitions")? {
-            partitions.insert((topic.clone(), reader.int32("partition")?));
+    reader.structures(|reader| {
+        let topic: Arc<str> = reader.string()?.into();
+        for _ in 0..reader.nullable_count(4)?.unwrap_or(0) {
+            partitions.insert((topic.clone(), reader.i32()?));
         }
         Ok(())
     })?;
     Ok(partitions)
 }
 
-fn read_tags(reader: &mut Reader<'_>, stored: &mut Transaction) -> Result<(), RecordError> {
+fn read_tags(reader: &mut Reader<'_>, stored: &mut Transaction) -> Result<(), DecodeError> {
     let (mut previous_id, mut previous_epoch) = (None, None);
-    reader.tagged_fields(|tag, bytes| {
-        let mut field = Reader::new(bytes);
+    reader.tagged_fields(|tag, field| {
         let given = |id: i64| (id >= 0).then_some(id);
         match tag {
-            PREVIOUS_PRODUCER_ID_TAG => previous_id = given(field.int64("previous producer id")?),
-            PREVIOUS_EPOCH_TAG => previous_epoch = Some(field.int16("previous epoch")?),
-            NEXT_PRODUCER_ID_TAG => stored.next_id = given(field.int64("next producer id")?),
-            CLIENT_VERSION_TAG => stored.bumps_epoch = field.int16("client's version")? >= TRANSACTION_V2,
+            PREVIOUS_PRODUCER_ID_TAG => previous_id = given(field.i64()?),
+            PREVIOUS_EPOCH_TAG => previous_epoch = Some(field.i16()?),
+            NEXT_PRODUCER_ID_TAG => stored.next_id = given(field.i64()?),
+            CLIENT_VERSION_TAG => stored.bumps_epoch = field.i16()? >= TRANSACTION_V2,
             _ => {}
         }
         Ok(())

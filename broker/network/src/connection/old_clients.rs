@@ -8,21 +8,20 @@ use std::time::Instant;
 use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 use weir_metrics::OldClients;
-use weir_wire::reader::Reader;
-use weir_wire::{HeaderError, RequestHeader};
+use weir_wire::{HeaderError, Reader, RequestHeader};
 
 use super::ConnectionInfo;
 
 /// Reports the client if its header was rejected for a removed version. `rest` follows the correlation id.
-pub(super) fn check_rejected(clients: &OldClients, info: &ConnectionInfo, error: &HeaderError, mut rest: Bytes) {
+pub(super) fn check_rejected(clients: &OldClients, info: &ConnectionInfo, error: &HeaderError, rest: Bytes) {
     let HeaderError::UnsupportedVersion { api, version, min, .. } = *error else {
         return;
     };
     if !(0..min).contains(&version) {
         return;
     }
-    let client_id = Reader::new(&mut rest, false).nullable_string().ok().flatten();
-    let client_id = client_id.as_deref().unwrap_or_default();
+    let client_id = Reader::new(&rest, false).nullable_string().ok().flatten();
+    let client_id = client_id.unwrap_or_default();
     if let Some(client_id) = clients.rejected.record(client_id, api, version, Instant::now()) {
         tracing::warn!(
             client_id, api, version, min_version = min, peer = %info.peer,
@@ -44,7 +43,7 @@ pub(super) fn check_served(clients: &OldClients, info: &ConnectionInfo, header: 
         return;
     }
     let (api, version) = (header.api.name, header.api_version);
-    let client_id = header.client_id.as_deref().unwrap_or_default();
+    let client_id = header.client_id.unwrap_or_default();
     if let Some(client_id) = clients.served.record(client_id, api, version, Instant::now()) {
         tracing::info!(
             client_id, api, version, peer = %info.peer,

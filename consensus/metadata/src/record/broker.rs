@@ -4,9 +4,10 @@
 //! supports every feature it was built with. The id of its first log directory uses Kafka's tagged field for directory
 //! ids. A Weir-specific tagged field holds its replica epoch in the metadata group.
 
+use storage::primitives::{Reader, Writer};
 use uuid::Uuid;
 
-use super::wire::{Field, Reader, Writer, encoded, impl_v0_body};
+use super::wire::{Field, encoded, impl_v0_body, write_tagged_fields};
 use super::{Body, RecordError};
 
 /// A broker registered, or its registration changed.
@@ -72,31 +73,28 @@ impl Body for RegisterBrokerRecord {
         out.i32(self.broker_id);
         out.uuid(self.incarnation_id);
         out.i64(self.broker_epoch);
-        out.struct_array(&self.endpoints, |out, endpoint| {
-            out.string(&endpoint.name)?;
-            out.string(&endpoint.host)?;
-            out.u16(endpoint.port);
+        out.length(self.endpoints.len());
+        for endpoint in &self.endpoints {
+            endpoint.name.write(out)?;
+            endpoint.host.write(out)?;
+            endpoint.port.write(out)?;
             out.i16(endpoint.security_protocol);
             out.no_tagged_fields();
-            Ok(())
-        })?;
-        let features: [(); 0] = [];
-        out.struct_array(&features, |_, ()| Ok(()))?;
-        out.nullable_string(self.rack.as_deref())?;
-        out.bool(self.fenced);
-        let in_controlled_shutdown = false;
-        out.bool(in_controlled_shutdown);
+        }
+        let (feature_count, in_controlled_shutdown) = (0, false);
+        out.length(feature_count);
+        self.rack.write(out)?;
+        self.fenced.write(out)?;
+        in_controlled_shutdown.write(out)?;
         let mut fields = Vec::new();
         if let Some(directory) = &self.directory {
-            let mut ids = Writer::default();
-            ids.struct_array(&[directory.id], |out, id| id.write(out))?;
-            fields.push((TAG_LOG_DIRS, ids.finish()));
+            fields.push((TAG_LOG_DIRS, encoded(|out| out.array([directory.id], Writer::uuid))));
             fields.push((TAG_MEMBER_EPOCH, encoded(|out| out.unsigned_varint(directory.epoch))));
             if self.further_dirs > 0 {
                 fields.push((TAG_EXTRA_DIRS, encoded(|out| out.unsigned_varint(self.further_dirs))));
             }
         }
-        out.tagged_fields(&fields);
+        write_tagged_fields(out, &fields);
         Ok(())
     }
 
@@ -107,23 +105,23 @@ impl Body for RegisterBrokerRecord {
         }
         let incarnation_id = input.uuid()?;
         let broker_epoch = input.i64()?;
-        let endpoints = input.struct_array(|input| {
+        let endpoints = input.array(|input| {
             let endpoint = BrokerEndpoint {
-                name: input.string()?,
-                host: input.string()?,
+                name: input.string()?.to_owned(),
+                host: input.string()?.to_owned(),
                 port: input.u16()?,
                 security_protocol: input.i16()?,
             };
             input.skip_tagged_fields()?;
             Ok(endpoint)
         })?;
-        input.struct_array(|input| {
+        input.array(|input| {
             let _name = input.string()?;
             let _lowest = input.i16()?;
             let _highest = input.i16()?;
             input.skip_tagged_fields()
         })?;
-        let rack = input.nullable_string()?;
+        let rack = input.nullable_string()?.map(str::to_owned);
         let fenced = input.bool()?;
         if version >= 1 {
             let _in_controlled_shutdown = input.bool()?;

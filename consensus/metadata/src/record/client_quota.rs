@@ -1,7 +1,9 @@
 //! `ClientQuotaRecord` (api key 14, version 0).
 
+use storage::primitives::{DecodeError, Reader, Writer};
+
 use super::RecordError;
-use super::wire::{Field, Reader, Writer, impl_v0_body};
+use super::wire::{Field, impl_v0_body};
 
 /// A quota was set or removed. Equality compares `value` bitwise.
 #[derive(Clone, Debug)]
@@ -37,19 +39,20 @@ impl_v0_body!(ClientQuotaRecord, api_key = 14: entity, key, value, remove);
 
 impl Field for Vec<EntityPart> {
     fn write(&self, out: &mut Writer) -> Result<(), RecordError> {
-        out.struct_array(self, |out, part| {
-            out.string(&part.entity_type)?;
-            out.nullable_string(part.entity_name.as_deref())?;
+        out.length(self.len());
+        for part in self {
+            part.entity_type.write(out)?;
+            part.entity_name.write(out)?;
             out.no_tagged_fields();
-            Ok(())
-        })
+        }
+        Ok(())
     }
 
-    fn read(input: &mut Reader<'_>) -> Result<Self, RecordError> {
-        input.struct_array(|input| {
+    fn read(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        input.array(|input| {
             let part = EntityPart {
-                entity_type: input.string()?,
-                entity_name: input.nullable_string()?,
+                entity_type: Field::read(input)?,
+                entity_name: Field::read(input)?,
             };
             input.skip_tagged_fields()?;
             Ok(part)

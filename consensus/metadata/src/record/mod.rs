@@ -30,7 +30,8 @@ mod wire;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
+use storage::primitives::{DecodeError, Reader, Writer};
 
 pub use acl::{AccessControlEntryRecord, RemoveAccessControlEntryRecord};
 pub use broker::{BrokerEndpoint, Directory, RegisterBrokerRecord, UnregisterBrokerRecord};
@@ -42,11 +43,10 @@ pub use feature::FeatureLevelRecord;
 pub use partition::{PartitionChangeRecord, PartitionRecord, Renewal, eligible_leaders};
 pub use producer_ids::ProducerIdsRecord;
 pub use snapshot_part::SnapshotPart;
+pub use storage::primitives::MAX_STRING_LEN;
 pub use topic::{RemoveTopicRecord, TopicRecord};
-pub use wire::MAX_STRING_LEN;
 
 use super::image::ResourceType;
-use wire::{Reader, Writer};
 
 /// The only frame version. Its header is the api key and version.
 const FRAME_VERSION: u32 = 1;
@@ -93,16 +93,8 @@ pub enum Record {
 /// Why a record cannot be decoded or encoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// The bytes end inside a field.
-    #[error("metadata record ends inside a field: {needed} bytes needed, {left} left")]
-    Truncated {
-        /// Bytes that the field needs.
-        needed: usize,
-        left: usize,
-    },
-    /// An unsigned varint does not fit 32 bits.
-    #[error("metadata record holds a varint of more than 32 bits")]
-    VarintTooLong,
+    #[error("malformed metadata record: {0}")]
+    Malformed(#[from] DecodeError),
     /// The frame version is not 1.
     #[error("metadata record has frame version {found}, expected {FRAME_VERSION}")]
     UnknownFrame { found: u32 },
@@ -120,18 +112,12 @@ pub enum RecordError {
         /// Highest known version.
         highest: u32,
     },
-    /// A field that must not be null is null.
-    #[error("metadata record holds a null where the schema allows none")]
-    UnexpectedNull,
     /// A string longer than [`MAX_STRING_LEN`].
     #[error("metadata record holds a string of {len} bytes, at most {MAX_STRING_LEN} are allowed")]
     StringTooLong {
         /// Length in bytes.
         len: usize,
     },
-    /// A string that is not UTF-8.
-    #[error("metadata record holds a string that is not UTF-8")]
-    NotUtf8,
     /// Bytes follow the last field.
     #[error("metadata record of type {api_key} has {count} trailing bytes")]
     TrailingBytes { api_key: u32, count: usize },
@@ -205,7 +191,7 @@ impl Record {
 
     /// Encodes the value of the log record. Fails only if a string is too long, which decisions reject beforehand.
     pub fn encode(&self) -> Result<Bytes, RecordError> {
-        let mut out = Writer::default();
+        let mut out = Writer::new(BytesMut::new(), true);
         match self {
             Record::RegisterBroker(body) => write_frame(body, &mut out)?,
             Record::UnregisterBroker(body) => write_frame(body, &mut out)?,
@@ -225,12 +211,12 @@ impl Record {
             Record::RemoveUserScramCredential(body) => write_frame(body, &mut out)?,
             Record::RemoveDelegationToken(body) => write_frame(body, &mut out)?,
         }
-        Ok(out.finish())
+        Ok(out.bytes.freeze())
     }
 
     /// Reads the value of one log record. Tagged fields that are not applied here are skipped.
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
-        let mut input = Reader::new(bytes);
+        let mut input = Reader::new(bytes, true);
         let found = input.unsigned_varint()?;
         if found != FRAME_VERSION {
             return Err(RecordError::UnknownFrame { found });

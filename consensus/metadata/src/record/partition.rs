@@ -3,9 +3,10 @@
 //! Skipped when read, because Weir does not use them: log directory ids, eligible leader replicas and the leader
 //! recovery state (Raft elects the leaders).
 
+use storage::primitives::{Reader, Writer};
 use uuid::Uuid;
 
-use super::wire::{Reader, Writer, encoded};
+use super::wire::{encoded, write_tagged_fields};
 use super::{Body, RecordError};
 use crate::image::{Moved, UncleanRecovery};
 
@@ -67,7 +68,7 @@ impl Body for PartitionRecord {
                 fields.push((TAG_RECOVERY, value));
             }
         }
-        out.tagged_fields(&fields);
+        write_tagged_fields(out, &fields);
         Ok(())
     }
 
@@ -110,7 +111,7 @@ fn read_untagged_fields(input: &mut Reader<'_>, version: u32) -> Result<Partitio
         moved: None,
     };
     if version >= 1 {
-        input.skip_array_of(size_of::<Uuid>())?;
+        let _directories = input.array(Reader::uuid)?;
     }
     Ok(record)
 }
@@ -187,7 +188,7 @@ impl Body for PartitionChangeRecord {
                 (TAG_RECOVERY, value)
             }
         }));
-        out.tagged_fields(&fields);
+        write_tagged_fields(out, &fields);
         Ok(())
     }
 
@@ -216,7 +217,7 @@ impl Body for PartitionChangeRecord {
 /// Extracts Kafka's eligible leader replicas (KIP-966), if present, from an encoded partition or partition change
 /// record.
 pub fn eligible_leaders(record: &[u8]) -> Result<Option<Vec<i32>>, RecordError> {
-    let mut input = Reader::new(record);
+    let mut input = Reader::new(record, true);
     let _frame = input.unsigned_varint()?;
     let (api_key, version) = (input.unsigned_varint()?, input.unsigned_varint()?);
     let is_new = api_key == PartitionRecord::API_KEY;

@@ -19,8 +19,9 @@
 use std::fmt;
 
 use bytes::Bytes;
+use storage::primitives::Reader;
 
-use super::wire::{Reader, Writer};
+use super::wire::{encoded, write_tagged_fields};
 use super::{Body, FRAME_VERSION, NoOp, RecordError};
 
 const TAG_HEADER: u32 = 10_000;
@@ -62,19 +63,20 @@ impl SnapshotPart {
             SnapshotPart::Header => (TAG_HEADER, Bytes::new()),
             SnapshotPart::Data(data) => (TAG_DATA, data.clone()),
             SnapshotPart::Footer { offset, len, crc } => {
-                let mut out = Writer::default();
-                out.i64(*offset);
-                out.i64(*len as i64);
-                out.i32(*crc as i32);
-                (TAG_FOOTER, out.finish())
+                let footer = encoded(|out| {
+                    out.i64(*offset);
+                    out.i64(*len as i64);
+                    out.i32(*crc as i32);
+                });
+                (TAG_FOOTER, footer)
             }
         };
-        let mut out = Writer::default();
-        for number in [FRAME_VERSION, NoOp::API_KEY, NoOp::WRITE_VERSION] {
-            out.unsigned_varint(number);
-        }
-        out.tagged_fields(&[field]);
-        out.finish()
+        encoded(|out| {
+            for number in [FRAME_VERSION, NoOp::API_KEY, NoOp::WRITE_VERSION] {
+                out.unsigned_varint(number);
+            }
+            write_tagged_fields(out, &[field]);
+        })
     }
 
     /// Reads the value of a log record; `None` if it is anything else.
@@ -90,7 +92,7 @@ impl SnapshotPart {
     }
 
     fn read(value: &[u8]) -> Result<Option<Self>, RecordError> {
-        let mut input = Reader::new(value);
+        let mut input = Reader::new(value, true);
         for expected in [FRAME_VERSION, NoOp::API_KEY, NoOp::WRITE_VERSION, 1] {
             if input.unsigned_varint()? != expected {
                 return Ok(None);

@@ -302,16 +302,22 @@ fn malformed_records_give_specific_errors() {
         Record::decode(&[1, 20, 0, 0, 7]),
         Err(RecordError::TrailingBytes { api_key: 20, count: 1 })
     );
-    assert_eq!(Record::decode(&[1, 2, 0, 0]), Err(RecordError::UnexpectedNull));
+    assert_eq!(
+        Record::decode(&[1, 2, 0, 0]),
+        Err(DecodeError::NegativeLength(-1).into())
+    );
     assert_eq!(
         Record::decode(&[0xff, 0xff, 0xff, 0xff, 0x1f]),
-        Err(RecordError::VarintTooLong)
+        Err(DecodeError::VarintTooLong.into())
     );
     // A replica list that claims four billion elements allocates nothing.
     let mut hostile = vec![1, 3, 0, 0, 0, 0, 0];
     hostile.extend([0; 16]);
     hostile.extend([0xff, 0xff, 0xff, 0xff, 0x0f]);
-    assert!(matches!(Record::decode(&hostile), Err(RecordError::Truncated { .. })));
+    assert!(matches!(
+        Record::decode(&hostile),
+        Err(RecordError::Malformed(DecodeError::TooManyElements { .. }))
+    ));
 }
 
 #[test]

@@ -3,8 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use client::streams::{StreamsGroupHeartbeatRequest, Subtopology, TaskIds, TopicInfo, Topology};
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::streams_group_heartbeat_request::{Subtopology, TaskIds, TopicInfo, Topology};
+use kafka_protocol::messages::{StreamsGroupHeartbeatRequest, streams_group_heartbeat_response};
+use kafka_protocol::protocol::StrBytes;
 use weir_coordinator::coordinator::{Answer, Coordinator};
 use weir_coordinator::group::{CheckedStreamsHeartbeat, Response, Shard};
 
@@ -41,7 +43,7 @@ impl Protocol for Streams {
             unreachable!("expected a heartbeat response");
         };
         result_of(response.error_code)?;
-        let units = |lists: &[TaskIds], is_standby| -> Vec<Unit> {
+        let units = |lists: &[streams_group_heartbeat_response::TaskIds], is_standby| -> Vec<Unit> {
             let units = lists
                 .iter()
                 .flat_map(|it| Unit::all(topic_id(&it.subtopology_id), &it.partitions, is_standby));
@@ -57,7 +59,7 @@ impl Protocol for Streams {
     }
 
     fn members(&self, shard: &Shard) -> BTreeMap<String, i32> {
-        let described = shard.describe_streams_group(&GROUP.into());
+        let described = shard.describe_streams_group(GROUP, false);
         let members = described.members.iter();
         members.map(|it| (it.member_id.to_string(), it.member_epoch)).collect()
     }
@@ -67,41 +69,37 @@ fn request(beat: &Heartbeat) -> StreamsGroupHeartbeatRequest {
     let tasks = |is_standby: bool| {
         let units = beat.owned.as_ref()?.iter().filter(|unit| unit.is_shared == is_standby);
         let task = |unit: &Unit| {
-            Some(TaskIds {
-                subtopology_id: SUBSCRIBED.into_iter().find(|name| topic_id(name) == unit.topic)?.into(),
-                partitions: vec![unit.index],
-            })
+            Some(
+                TaskIds::default()
+                    .with_subtopology_id(SUBSCRIBED.into_iter().find(|name| topic_id(name) == unit.topic)?.into())
+                    .with_partitions(vec![unit.index]),
+            )
         };
         units.map(task).collect()
     };
     let is_joining = beat.epoch == 0;
-    StreamsGroupHeartbeatRequest {
-        group_id: GROUP.into(),
-        member_id: (*beat.member).into(),
-        member_epoch: beat.epoch,
-        rebalance_timeout_ms: if is_joining { REBALANCE_MS as i32 } else { -1 },
-        topology: is_joining.then(topology),
-        active_tasks: tasks(false),
-        standby_tasks: tasks(true),
-        warmup_tasks: beat.owned.as_ref().map(|_| Vec::new()),
-        process_id: is_joining.then(|| (*beat.member).into()),
-        ..StreamsGroupHeartbeatRequest::default()
-    }
+    StreamsGroupHeartbeatRequest::default()
+        .with_group_id(StrBytes::from(GROUP).into())
+        .with_member_id(beat.member.to_string().into())
+        .with_member_epoch(beat.epoch)
+        .with_rebalance_timeout_ms(if is_joining { REBALANCE_MS as i32 } else { -1 })
+        .with_topology(is_joining.then(topology))
+        .with_active_tasks(tasks(false))
+        .with_standby_tasks(tasks(true))
+        .with_warmup_tasks(beat.owned.as_ref().map(|_| Vec::new()))
+        .with_process_id(is_joining.then(|| beat.member.to_string().into()))
 }
 
 /// The second subtopology is stateful, with its source topic as the changelog, so its task has a standby.
 fn topology() -> Topology {
-    let mut subtopologies = SUBSCRIBED.map(|name| Subtopology {
-        subtopology_id: name.into(),
-        source_topics: vec![name.into()],
-        ..Subtopology::default()
+    let mut subtopologies = SUBSCRIBED.map(|name| {
+        Subtopology::default()
+            .with_subtopology_id(name.into())
+            .with_source_topics(vec![StrBytes::from(name).into()])
     });
-    subtopologies[1].state_changelog_topics = vec![TopicInfo {
-        name: SUBSCRIBED[1].into(),
-        ..TopicInfo::default()
-    }];
-    Topology {
-        epoch: 0,
-        subtopologies: subtopologies.to_vec(),
-    }
+    subtopologies[1].state_changelog_topics =
+        vec![TopicInfo::default().with_name(StrBytes::from(SUBSCRIBED[1]).into())];
+    Topology::default()
+        .with_epoch(0)
+        .with_subtopologies(subtopologies.to_vec())
 }

@@ -17,16 +17,15 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::{Bytes, BytesMut};
-use weir_wire::Writer;
+use weir_wire::{DecodeError, Reader, Writer};
 
-use super::{RecordKind, check_name};
+use super::RecordKind;
 use crate::group::assigned::epochs::{MemberState, TargetEpoch};
 use crate::group::classic::member::Protocol;
 use crate::group::consumer::{
     ClassicProfile, CurrentAssignment, OwnedPartitions, Profile, ResolvedRegex, Subscription,
 };
 use crate::group::topics::{TopicPartition, group_by_topic};
-use crate::machine::{Reader, RecordError};
 
 const VERSION: i16 = 0;
 
@@ -51,9 +50,9 @@ impl ConsumerValue {
     ///
     /// # Errors
     /// The value is malformed or has an unknown version.
-    pub(crate) fn decode(part: &RecordKind, bytes: &[u8]) -> Result<Self, RecordError> {
-        let reader = &mut Reader::new(bytes);
-        reader.version("version", "a consumer group's value", VERSION)?;
+    pub(crate) fn decode(part: &RecordKind, bytes: &[u8]) -> Result<Self, DecodeError> {
+        let reader = &mut Reader::new(bytes, false);
+        reader.version("a consumer group's value", VERSION)?;
         Ok(match part {
             RecordKind::Epoch => {
                 let (epoch, metadata_hash) = read_epoch(reader)?;
@@ -65,8 +64,8 @@ impl ConsumerValue {
             RecordKind::Current(_) => Self::Current(read_current_assignment(reader)?),
             RecordKind::Regex(_) => Self::Regex(ResolvedRegex {
                 topics: read_names(reader)?,
-                metadata_offset: reader.int64("version")?,
-                resolved_ms: reader.int64("timestamp")?,
+                metadata_offset: reader.i64()?,
+                resolved_ms: reader.i64()?,
             }),
             _ => unreachable!("{part:?} is not decoded for a consumer group"),
         })
@@ -223,55 +222,54 @@ pub(super) fn put_partitions(out: &mut Writer, partitions: &[TopicPartition]) {
     });
 }
 
-pub(super) fn read_target_epoch(reader: &mut Reader<'_>) -> Result<TargetEpoch, RecordError> {
+pub(crate) fn read_target_epoch(reader: &mut Reader<'_>) -> Result<TargetEpoch, DecodeError> {
     read_epoch(reader).map(|(number, computed_ms)| TargetEpoch { number, computed_ms })
 }
 
-fn read_epoch(reader: &mut Reader<'_>) -> Result<(i32, i64), RecordError> {
-    let epoch = reader.int32("epoch")?;
-    let tagged = reader.tagged_field_zero()?.map(|mut field| field.int64("tag 0"));
+fn read_epoch(reader: &mut Reader<'_>) -> Result<(i32, i64), DecodeError> {
+    let epoch = reader.i32()?;
+    let tagged = reader.tagged_field(0)?.map(|mut field| field.i64());
     Ok((epoch, tagged.transpose()?.unwrap_or(0)))
 }
 
-pub(super) fn read_name(reader: &mut Reader<'_>, field: &'static str) -> Result<Option<Arc<str>>, RecordError> {
-    let text = reader.nullable_string(field)?;
-    text.map(|text| Ok(check_name(field, text)?.into())).transpose()
+pub(super) fn read_name(reader: &mut Reader<'_>) -> Result<Option<Arc<str>>, DecodeError> {
+    Ok(reader.nullable_string()?.map(Arc::from))
 }
 
-pub(super) fn read_names(reader: &mut Reader<'_>) -> Result<Vec<Arc<str>>, RecordError> {
-    let mut names = reader.array("topics", |reader| Ok(read_name(reader, "topic")?.unwrap_or_default()))?;
+pub(super) fn read_names(reader: &mut Reader<'_>) -> Result<Vec<Arc<str>>, DecodeError> {
+    let mut names = reader.array(|reader| Ok(read_name(reader)?.unwrap_or_default()))?;
     names.sort_unstable();
     names.dedup();
     Ok(names)
 }
 
-fn read_member(reader: &mut Reader<'_>) -> Result<Profile, RecordError> {
+fn read_member(reader: &mut Reader<'_>) -> Result<Profile, DecodeError> {
     Ok(Profile {
-        instance_id: read_name(reader, "instance id")?,
-        rack_id: read_name(reader, "rack")?,
-        client_id: read_name(reader, "client id")?.unwrap_or_default(),
-        client_host: read_name(reader, "client host")?.unwrap_or_default(),
+        instance_id: read_name(reader)?,
+        rack_id: read_name(reader)?,
+        client_id: read_name(reader)?.unwrap_or_default(),
+        client_host: read_name(reader)?.unwrap_or_default(),
         subscription: Arc::new(Subscription {
             topics: read_names(reader)?,
-            regex: read_name(reader, "regular expression")?.unwrap_or_default(),
+            regex: read_name(reader)?.unwrap_or_default(),
         }),
-        rebalance_timeout_ms: reader.int32("rebalance timeout")?,
-        assignor: read_name(reader, "assignor")?,
-        classic: match reader.tagged_field_zero()? {
+        rebalance_timeout_ms: reader.i32()?,
+        assignor: read_name(reader)?,
+        classic: match reader.tagged_field(0)? {
             Some(mut field) => read_classic_profile(&mut field)?,
             None => None,
         },
     })
 }
 
-fn read_classic_profile(reader: &mut Reader<'_>) -> Result<Option<ClassicProfile>, RecordError> {
-    if reader.unsigned_varint("classic member")? == 0 {
+fn read_classic_profile(reader: &mut Reader<'_>) -> Result<Option<ClassicProfile>, DecodeError> {
+    if reader.unsigned_varint()? == 0 {
         return Ok(None);
     }
-    let session_timeout_ms = reader.int32("session timeout")?;
-    let protocols = reader.struct_array("protocols", |reader| {
-        let name = read_name(reader, "protocol")?.unwrap_or_default();
-        let metadata = Bytes::copy_from_slice(reader.bytes("metadata")?);
+    let session_timeout_ms = reader.i32()?;
+    let protocols = reader.structures(|reader| {
+        let name = read_name(reader)?.unwrap_or_default();
+        let metadata = Bytes::copy_from_slice(reader.bytes()?);
         Ok(Protocol { name, metadata })
     })?;
     Ok(Some(ClassicProfile {
@@ -280,10 +278,10 @@ fn read_classic_profile(reader: &mut Reader<'_>) -> Result<Option<ClassicProfile
     }))
 }
 
-fn read_current_assignment(reader: &mut Reader<'_>) -> Result<CurrentAssignment, RecordError> {
-    let epoch = reader.int32("member epoch")?;
-    let previous_epoch = reader.int32("previous epoch")?;
-    let state = reader.take("state", 1)?[0].cast_signed();
+fn read_current_assignment(reader: &mut Reader<'_>) -> Result<CurrentAssignment, DecodeError> {
+    let epoch = reader.i32()?;
+    let previous_epoch = reader.i32()?;
+    let state = reader.i8()?;
     let assigned = read_partitions(reader, epoch.max(0))?;
     let revoking = read_partitions(reader, epoch.max(0))?;
     // For an unknown state of a newer Kafka version, derive the state from the member's partitions.
@@ -303,13 +301,13 @@ fn read_current_assignment(reader: &mut Reader<'_>) -> Result<CurrentAssignment,
 }
 
 /// Reads partitions with their assignment epochs. Kafka before 4.3 wrote none; they default to `epoch`.
-pub(super) fn read_partitions(reader: &mut Reader<'_>, epoch: i32) -> Result<OwnedPartitions, RecordError> {
+pub(super) fn read_partitions(reader: &mut Reader<'_>, epoch: i32) -> Result<OwnedPartitions, DecodeError> {
     let mut entries = Vec::new();
-    reader.array("topics", |reader| {
-        let topic = reader.uuid("topic id")?;
-        let partitions = reader.array("partitions", |reader| reader.int32("partition"))?;
-        let mut epochs = match reader.tagged_field_zero()? {
-            Some(mut field) => field.array("epochs", |field| field.int32("epoch"))?,
+    reader.array(|reader| {
+        let topic = reader.uuid()?;
+        let partitions = reader.array(Reader::i32)?;
+        let mut epochs = match reader.tagged_field(0)? {
+            Some(mut field) => field.array(Reader::i32)?,
             None => Vec::new(),
         };
         if epochs.len() != partitions.len() {

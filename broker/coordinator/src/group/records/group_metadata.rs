@@ -10,10 +10,9 @@
 //! ```
 
 use bytes::{Bytes, BytesMut};
-use weir_wire::Writer;
+use weir_wire::{DecodeError, Reader, Writer};
 
-use super::{GroupRecordKey, check_name};
-use crate::machine::{Reader, RecordError};
+use super::GroupRecordKey;
 
 const RECORD_NAME: &str = "GroupMetadataValue";
 /// The latest non-flexible version. Kafka 4.3 writes it too, so that older brokers can read it.
@@ -80,63 +79,55 @@ impl GroupMetadata {
     ///
     /// # Errors
     /// The value is malformed or has an unknown version.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
-        let reader = &mut Reader::new(bytes);
-        let version = reader.version("version", RECORD_NAME, 4)?;
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let reader = &mut Reader::new(bytes, false);
+        let version = reader.version(RECORD_NAME, 4)?;
         let group = Self {
-            protocol_type: read_name(reader, "protocol type")?,
-            generation: reader.int32("generation")?,
-            protocol: read_nullable_name(reader, "protocol")?,
-            leader: read_nullable_name(reader, "leader")?,
+            protocol_type: read_name(reader)?,
+            generation: reader.i32()?,
+            protocol: read_nullable_name(reader)?,
+            leader: read_nullable_name(reader)?,
             state_timestamp_ms: match version {
-                2.. => Some(reader.int64("state timestamp")?).filter(|ms| *ms != NO_TIMESTAMP),
+                2.. => Some(reader.i64()?).filter(|ms| *ms != NO_TIMESTAMP),
                 _ => None,
             },
-            members: read_members(reader, version, bytes.len() / MIN_MEMBER_BYTES)?,
+            members: (0..reader.count(MIN_MEMBER_BYTES)?)
+                .map(|_| read_member(reader, version))
+                .collect::<Result<_, _>>()?,
         };
-        reader.tagged_field_zero()?;
+        reader.skip_tagged_fields()?;
         Ok(group)
     }
 }
 
-fn read_members(reader: &mut Reader<'_>, version: i16, limit: usize) -> Result<Vec<MemberMetadata>, RecordError> {
-    let field = "members";
-    let length = reader.length(field)?;
-    if !(0..=limit as i64).contains(&length) {
-        return Err(RecordError::Length { field, length });
-    }
-    (0..length).map(|_| read_member(reader, version)).collect()
-}
-
-fn read_member(reader: &mut Reader<'_>, version: i16) -> Result<MemberMetadata, RecordError> {
+fn read_member(reader: &mut Reader<'_>, version: i16) -> Result<MemberMetadata, DecodeError> {
     let mut member = MemberMetadata {
-        member_id: read_name(reader, "member id")?,
+        member_id: read_name(reader)?,
         instance_id: match version {
-            3.. => read_nullable_name(reader, "instance id")?,
+            3.. => read_nullable_name(reader)?,
             _ => None,
         },
-        client_id: read_name(reader, "client id")?,
-        client_host: read_name(reader, "client host")?,
+        client_id: read_name(reader)?,
+        client_host: read_name(reader)?,
         rebalance_timeout_ms: match version {
-            1.. => reader.int32("rebalance timeout")?,
+            1.. => reader.i32()?,
             _ => -1,
         },
-        session_timeout_ms: reader.int32("session timeout")?,
-        subscription: Bytes::copy_from_slice(reader.bytes("subscription")?),
-        assignment: Bytes::copy_from_slice(reader.bytes("assignment")?),
+        session_timeout_ms: reader.i32()?,
+        subscription: Bytes::copy_from_slice(reader.bytes()?),
+        assignment: Bytes::copy_from_slice(reader.bytes()?),
     };
     if member.rebalance_timeout_ms < 0 {
         member.rebalance_timeout_ms = member.session_timeout_ms;
     }
-    reader.tagged_field_zero()?;
+    reader.skip_tagged_fields()?;
     Ok(member)
 }
 
-fn read_name(reader: &mut Reader<'_>, field: &'static str) -> Result<String, RecordError> {
-    Ok(check_name(field, reader.string(field)?)?.to_owned())
+fn read_name(reader: &mut Reader<'_>) -> Result<String, DecodeError> {
+    Ok(reader.string()?.to_owned())
 }
 
-fn read_nullable_name(reader: &mut Reader<'_>, field: &'static str) -> Result<Option<String>, RecordError> {
-    let text = reader.nullable_string(field)?;
-    text.map(|text| Ok(check_name(field, text)?.to_owned())).transpose()
+fn read_nullable_name(reader: &mut Reader<'_>) -> Result<Option<String>, DecodeError> {
+    Ok(reader.nullable_string()?.map(str::to_owned))
 }

@@ -8,11 +8,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use weir_wire::{DecodeError, Reader};
 
 use super::share_group::ShareValue;
 use super::{ConsumerValue, Key, put_string};
 use crate::group::streams;
-use crate::machine::{Reader, RecordError};
 
 /// Identifies one record of a group. Kafka expects tombstones in this order, and values in reverse order.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,21 +84,21 @@ impl GroupRecordKey {
     }
 
     /// Decodes the rest of a key with this record type. Returns `None` for an unknown type.
-    pub(super) fn read(record_type: i16, reader: &mut Reader<'_>) -> Result<Option<Key>, RecordError> {
+    pub(super) fn read(record_type: i16, reader: &mut Reader<'_>) -> Result<Option<Key>, DecodeError> {
         use RecordKind::*;
         if !matches!(record_type, 3..=8 | 10..=17 | 19..=23) {
             return Ok(None);
         }
-        let group = reader.string("group")?.into();
+        let group = reader.string()?.into();
         let kind = match record_type {
             3 | 11 | 17 => Epoch,
-            5 | 10 | 19 => Member(reader.string("member id")?.into()),
+            5 | 10 | 19 => Member(reader.string()?.into()),
             6 | 12 | 20 => TargetEpoch,
-            7 | 13 | 21 => Target(reader.string("member id")?.into()),
-            8 | 14 | 22 => Current(reader.string("member id")?.into()),
+            7 | 13 | 21 => Target(reader.string()?.into()),
+            8 | 14 | 22 => Current(reader.string()?.into()),
             4 => Topics,
             15 => States,
-            16 => Regex(reader.string("regular expression")?.into()),
+            16 => Regex(reader.string()?.into()),
             _ => Topology,
         };
         let part = match record_type {
@@ -110,8 +110,8 @@ impl GroupRecordKey {
     }
 
     /// Decodes the record's value, to validate or to display it.
-    pub(crate) fn decode_value(&self, bytes: &[u8]) -> Result<Box<dyn fmt::Display>, RecordError> {
-        Reader::new(bytes).int16("version")?;
+    pub(crate) fn decode_value(&self, bytes: &[u8]) -> Result<Box<dyn fmt::Display>, DecodeError> {
+        Reader::new(bytes, false).i16()?;
         Ok(match self {
             Self::Consumer(RecordKind::Topics) | Self::Classic => Box::new("not decoded"),
             Self::Consumer(kind) => Box::new(ConsumerValue::decode(kind, bytes)?),

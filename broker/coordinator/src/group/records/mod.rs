@@ -18,13 +18,11 @@ mod tests;
 use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
-
-use super::config::MAX_NAME_BYTES;
-use crate::machine::{Reader, RecordError};
+use weir_wire::{DecodeError, Reader};
 
 pub(crate) use consumer_group::{
     ConsumerValue, encode_current_assignment, encode_epoch, encode_member, encode_resolved_regex,
-    encode_target_assignment, encode_target_epoch, encode_value,
+    encode_target_assignment, encode_target_epoch, encode_value, read_target_epoch,
 };
 pub(crate) use group_metadata::{GroupMetadata, MemberMetadata, metadata_key};
 pub(crate) use key::{GroupRecordKey, RecordKind};
@@ -62,16 +60,16 @@ impl OffsetKey {
 ///
 /// # Errors
 /// The record type is known but the key is malformed.
-pub(crate) fn read_key(bytes: &[u8]) -> Result<Option<Key>, RecordError> {
-    let mut reader = Reader::new(bytes);
-    match reader.int16("key version")? {
+pub(crate) fn read_key(bytes: &[u8]) -> Result<Option<Key>, DecodeError> {
+    let mut reader = Reader::new(bytes, false);
+    match reader.i16()? {
         0 | 1 => Ok(Some(Key::Offset(OffsetKey {
-            group: reader.string("group")?.into(),
-            topic: reader.string("topic")?.into(),
-            partition: reader.int32("partition")?,
+            group: reader.string()?.into(),
+            topic: reader.string()?.into(),
+            partition: reader.i32()?,
         }))),
         2 => Ok(Some(Key::Metadata {
-            group: reader.string("group")?.into(),
+            group: reader.string()?.into(),
         })),
         record_type => GroupRecordKey::read(record_type, &mut reader),
     }
@@ -81,15 +79,4 @@ pub(crate) fn read_key(bytes: &[u8]) -> Result<Option<Key>, RecordError> {
 pub(crate) fn put_string(buffer: &mut BytesMut, text: &str) {
     buffer.put_i16(i16::try_from(text.len()).expect("names are checked against MAX_NAME_BYTES when read"));
     buffer.put_slice(text.as_bytes());
-}
-
-/// Checks that a name fits in a record's string, because it will be written again.
-fn check_name<'a>(field: &'static str, text: &'a str) -> Result<&'a str, RecordError> {
-    if text.len() > MAX_NAME_BYTES {
-        return Err(RecordError::Length {
-            field,
-            length: text.len() as i64,
-        });
-    }
-    Ok(text)
 }

@@ -12,11 +12,10 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
-use weir_wire::Writer;
+use weir_wire::{DecodeError, Reader, Writer};
 
 use super::put_string;
 use crate::group::offsets::CommittedOffset;
-use crate::machine::{Reader, RecordError};
 
 const RECORD_NAME: &str = "OffsetCommitValue";
 const NO_TIMESTAMP: i64 = -1;
@@ -69,26 +68,18 @@ pub(crate) fn offset_value(offset: &CommittedOffset) -> Bytes {
 ///
 /// # Errors
 /// The value is malformed or has an unknown version.
-pub(crate) fn read_offset_value(bytes: &[u8], record_offset: i64) -> Result<CommittedOffset, RecordError> {
-    let mut reader = Reader::new(bytes);
-    let version = reader.version("version", RECORD_NAME, 4)?;
-    let offset = reader.int64("offset")?;
-    let leader_epoch = if version >= 3 {
-        reader.int32("leader epoch")?
-    } else {
-        -1
-    };
-    let metadata = reader.string("metadata")?;
-    let commit_timestamp_ms = reader.int64("commit timestamp")?;
-    let expire_timestamp_ms = if version == 1 {
-        reader.int64("expire timestamp")?
-    } else {
-        NO_TIMESTAMP
-    };
+pub(crate) fn read_offset_value(bytes: &[u8], record_offset: i64) -> Result<CommittedOffset, DecodeError> {
+    let mut reader = Reader::new(bytes, false);
+    let version = reader.version(RECORD_NAME, 4)?;
+    let offset = reader.i64()?;
+    let leader_epoch = if version >= 3 { reader.i32()? } else { -1 };
+    let metadata = reader.string()?;
+    let commit_timestamp_ms = reader.i64()?;
+    let expire_timestamp_ms = if version == 1 { reader.i64()? } else { NO_TIMESTAMP };
     let mut topic_id = Uuid::nil();
     reader.tagged_fields(|tag, field| {
         if tag == TAG_TOPIC_ID {
-            topic_id = Reader::new(field).uuid("topic id")?;
+            topic_id = field.uuid()?;
         }
         Ok(())
     })?;

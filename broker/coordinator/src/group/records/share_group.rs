@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use uuid::Uuid;
-use weir_wire::Writer;
+use weir_wire::{DecodeError, Reader, Writer};
 
 use super::RecordKind;
 use super::consumer_group::{
@@ -25,7 +25,6 @@ use super::consumer_group::{
 use crate::group::assigned::epochs::TargetEpoch;
 use crate::group::share::{CurrentAssignment, Profile, StatePartitions, TopicEntry};
 use crate::group::topics::TopicPartition;
-use crate::machine::{Reader, RecordError};
 
 const VERSION: i16 = 0;
 /// Share group members are always stable.
@@ -47,30 +46,30 @@ impl ShareValue {
     ///
     /// # Errors
     /// The value is malformed or has an unknown version.
-    pub(crate) fn decode(part: &RecordKind, bytes: &[u8]) -> Result<Self, RecordError> {
-        let reader = &mut Reader::new(bytes);
-        reader.version("version", "a share group's value", VERSION)?;
+    pub(crate) fn decode(part: &RecordKind, bytes: &[u8]) -> Result<Self, DecodeError> {
+        let reader = &mut Reader::new(bytes, false);
+        reader.version("a share group's value", VERSION)?;
         Ok(match part {
             RecordKind::Epoch => Self::Epoch {
-                epoch: reader.int32("epoch")?,
-                metadata_hash: reader.int64("hash")?,
+                epoch: reader.i32()?,
+                metadata_hash: reader.i64()?,
             },
             RecordKind::TargetEpoch => Self::TargetEpoch(read_target_epoch(reader)?),
             RecordKind::States => Self::States(StatePartitions {
                 initializing: read_topic_partitions(reader)?,
                 initialized: read_topic_partitions(reader)?,
-                deleting: reader.struct_array("topics", read_topic)?.into_iter().collect(),
+                deleting: reader.structures(read_topic)?.into_iter().collect(),
             }),
             RecordKind::Member(_) => Self::Member(Profile {
-                rack_id: read_name(reader, "rack")?,
-                client_id: read_name(reader, "client id")?.unwrap_or_default(),
-                client_host: read_name(reader, "client host")?.unwrap_or_default(),
+                rack_id: read_name(reader)?,
+                client_id: read_name(reader)?.unwrap_or_default(),
+                client_host: read_name(reader)?.unwrap_or_default(),
                 topics: read_names(reader)?,
             }),
             RecordKind::Target(_) => Self::Target(read_partitions(reader, 0)?.partitions().collect()),
             RecordKind::Current(_) => {
-                let (epoch, previous_epoch) = (reader.int32("member epoch")?, reader.int32("previous epoch")?);
-                reader.take("state", 1)?;
+                let (epoch, previous_epoch) = (reader.i32()?, reader.i32()?);
+                reader.take(1)?;
                 Self::Current(CurrentAssignment {
                     epoch,
                     previous_epoch,
@@ -165,19 +164,16 @@ pub(crate) fn encode_state_partitions(states: &StatePartitions) -> Bytes {
     })
 }
 
-fn read_topic_partitions(reader: &mut Reader<'_>) -> Result<BTreeMap<Uuid, TopicEntry>, RecordError> {
-    let topics = reader.struct_array("topics", |reader| {
+fn read_topic_partitions(reader: &mut Reader<'_>) -> Result<BTreeMap<Uuid, TopicEntry>, DecodeError> {
+    let topics = reader.structures(|reader| {
         let (id, name) = read_topic(reader)?;
-        let partitions = reader.array("partitions", |reader| reader.int32("partition"))?;
+        let partitions = reader.array(Reader::i32)?;
         let partitions = partitions.into_iter().collect();
         Ok((id, TopicEntry { name, partitions }))
     })?;
     Ok(topics.into_iter().collect())
 }
 
-fn read_topic(reader: &mut Reader<'_>) -> Result<(Uuid, Arc<str>), RecordError> {
-    Ok((
-        reader.uuid("topic id")?,
-        read_name(reader, "topic")?.unwrap_or_default(),
-    ))
+fn read_topic(reader: &mut Reader<'_>) -> Result<(Uuid, Arc<str>), DecodeError> {
+    Ok((reader.uuid()?, read_name(reader)?.unwrap_or_default()))
 }

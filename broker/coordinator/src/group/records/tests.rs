@@ -108,7 +108,7 @@ fn decodes_older_offset_versions() {
     assert_eq!(read_offset_value(&version_3, 9), Ok(offset()));
     assert!(matches!(
         read_offset_value(&bytes("0005"), 9),
-        Err(RecordError::Version { version: 5, .. })
+        Err(DecodeError::UnknownVersion { version: 5, .. })
     ));
 }
 

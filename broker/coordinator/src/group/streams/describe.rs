@@ -3,12 +3,12 @@
 //! Members are sorted by id.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use client::streams::{
-    DescribedGroup, DescribedGroupV1, DescribedMember, DescribedSubtopology, DescribedTopology, Endpoint,
-    EndpointPartitions, TopicInfo, TopicPartitions,
-};
+use kafka_protocol::messages::TopicName;
+use kafka_protocol::messages::streams_group_describe_response::{self as described, DescribedGroup, KeyValue};
+use kafka_protocol::messages::streams_group_heartbeat_request::TopicInfo;
+use kafka_protocol::messages::streams_group_heartbeat_response::{Endpoint, EndpointToPartitions, TopicPartition};
+use kafka_protocol::protocol::StrBytes;
 use node::metadata::image::Image;
 
 use super::assignor;
@@ -21,43 +21,39 @@ use crate::group::Family;
 use crate::group::assigned::State;
 use crate::group::group_entry::Kind;
 use crate::group::group_error::GroupError;
+use crate::group::runtime::str_bytes;
 use crate::group::shard::Shard;
 
+// Whether a response has the topology description that was requested.
+const DESCRIPTION_NOT_STORED: i8 = 1;
+const DESCRIPTION_AVAILABLE: i8 = 3;
+
 impl Shard {
-    /// Describes one group for StreamsGroupDescribe.
-    pub fn describe_streams_group(&self, group_id: &Arc<str>) -> DescribedGroup {
+    /// Describes one group for StreamsGroupDescribe. `with_description` adds its topology description.
+    pub fn describe_streams_group(&self, group_id: &str, with_description: bool) -> DescribedGroup {
+        let mut entry = DescribedGroup::default().with_group_id(str_bytes(group_id).into());
         let group = match self.groups.get(group_id).map(|group| &group.kind) {
             Some(Kind::Streams(group)) => group,
             other => {
                 let (code, message) = GroupError::not_found(Family::Streams, group_id, other.is_some()).into_wire();
-                return DescribedGroup::refused(group_id, code, message.as_deref());
+                return entry.with_error_code(code).with_error_message(message);
             }
         };
+        if with_description {
+            entry.topology_description = group.data.transient.description.get();
+            entry.topology_description_status = match entry.topology_description {
+                Some(_) => DESCRIPTION_AVAILABLE,
+                None => DESCRIPTION_NOT_STORED,
+            };
+        }
         let topology = group.topology().cloned().unwrap_or_default();
-        DescribedGroup {
-            group_state: group.state().name().into(),
-            group_epoch: group.epoch(),
-            assignment_epoch: group.target_epoch(),
-            topology: Some(describe_topology(group, &topology, &self.runtime.image())),
-            members: group.members().map(|it| describe_member(it, &topology)).collect(),
-            ..DescribedGroup::refused(group_id, 0, None)
-        }
-    }
-
-    /// Describes one group for version 1, which adds the assignor and the topology description.
-    pub fn describe_streams_group_v1(&self, group_id: &Arc<str>, with_description: bool) -> DescribedGroupV1 {
-        let mut described = DescribedGroupV1::from(self.describe_streams_group(group_id));
-        if let Some(Kind::Streams(group)) = self.groups.get(group_id).map(|group| &group.kind) {
-            described.assignor_name = Some(assignor::NAME.into());
-            if with_description {
-                described.topology_description = group.data.transient.description.get().cloned();
-                described.topology_description_status = match described.topology_description {
-                    Some(_) => DescribedGroupV1::AVAILABLE,
-                    None => DescribedGroupV1::NOT_STORED,
-                };
-            }
-        }
-        described
+        entry
+            .with_group_state(str_bytes(group.state().name()))
+            .with_group_epoch(group.epoch())
+            .with_assignment_epoch(group.target_epoch())
+            .with_topology(Some(describe_topology(group, &topology, &self.runtime.image())))
+            .with_members(group.members().map(|it| describe_member(it, &topology)).collect())
+            .with_assignor_name(Some(str_bytes(assignor::NAME)))
     }
 }
 
@@ -65,26 +61,24 @@ impl Shard {
 ///
 /// Deviation: Kafka sends one entry per member. Kafka Streams before 4.4 keeps only one entry per endpoint, and so
 /// would miss the other threads' tasks.
-pub(super) fn endpoints(group: &StreamsGroup, topology: &Topology, image: &Image) -> Vec<EndpointPartitions> {
-    let mut by_endpoint: BTreeMap<(&Arc<str>, u16), Tasks> = BTreeMap::new();
+pub(super) fn endpoints(group: &StreamsGroup, topology: &Topology, image: &Image) -> Vec<EndpointToPartitions> {
+    let mut by_endpoint: BTreeMap<(&StrBytes, u16), Tasks> = BTreeMap::new();
     for member in group.members() {
-        if let Some(Endpoint { host, port }) = &member.profile.endpoint {
-            let tasks = by_endpoint.entry((host, *port)).or_default();
+        if let Some(endpoint) = &member.profile.endpoint {
+            let tasks = by_endpoint.entry((&endpoint.host, endpoint.port)).or_default();
             tasks.extend(member.current.assigned.keys());
         }
     }
-    let entry = |((host, port), tasks): ((&Arc<str>, u16), Tasks)| EndpointPartitions {
-        user_endpoint: Endpoint {
-            host: Arc::clone(host),
-            port,
-        },
-        active_partitions: partitions_of(&tasks, Role::Active, topology, image),
-        standby_partitions: partitions_of(&tasks, Role::Standby, topology, image),
+    let entry = |((host, port), tasks): ((&StrBytes, u16), Tasks)| {
+        EndpointToPartitions::default()
+            .with_user_endpoint(Endpoint::default().with_host(host.clone()).with_port(port))
+            .with_active_partitions(partitions_of(&tasks, Role::Active, topology, image))
+            .with_standby_partitions(partitions_of(&tasks, Role::Standby, topology, image))
     };
     by_endpoint.into_iter().map(entry).collect()
 }
 
-fn partitions_of(tasks: &Tasks, role: Role, topology: &Topology, image: &Image) -> Vec<TopicPartitions> {
+fn partitions_of(tasks: &Tasks, role: Role, topology: &Topology, image: &Image) -> Vec<TopicPartition> {
     let tasks: Vec<Task> = tasks.iter().filter(|it| it.0 == role).map(|it| it.1).collect();
     let mut topics = Vec::new();
     for tasks in tasks.chunk_by(|one, next| one.subtopology == next.subtopology) {
@@ -94,65 +88,79 @@ fn partitions_of(tasks: &Tasks, role: Role, topology: &Topology, image: &Image) 
             let partitions = tasks.iter().map(|task| task.partition);
             let partitions: Vec<i32> = partitions.take_while(|it| (*it as usize) < count).collect();
             if !partitions.is_empty() {
-                let topic = Arc::clone(name);
-                topics.push(TopicPartitions { topic, partitions });
+                topics.push(
+                    TopicPartition::default()
+                        .with_topic(name.clone())
+                        .with_partitions(partitions),
+                );
             }
         }
     }
     topics
 }
 
-fn describe_topology(group: &StreamsGroup, topology: &Topology, image: &Image) -> DescribedTopology {
+fn describe_topology(group: &StreamsGroup, topology: &Topology, image: &Image) -> described::Topology {
     let cached = rebalance::current_layout(group, topology, image).ok();
     let ready = cached.filter(|cached| cached.layout.is_ready() && group.state() != State::NotReady);
-    let names = |names: &[Arc<str>]| {
+    let names = |names: &[TopicName]| {
         let mut names = names.to_vec();
         names.sort_unstable();
         names
     };
     let internal = |topics: &[TopicInfo]| {
-        let mut topics = topics.to_vec();
-        topics.sort_by(|one, other| one.name.cmp(&other.name));
-        for topic in &mut topics {
+        let topics = topics.iter().map(|topic| {
             let decided = ready
                 .as_ref()
                 .and_then(|cached| cached.layout.partitions.get(&topic.name));
-            topic.partitions = decided.copied().unwrap_or(topic.partitions);
-        }
+            describe_topic(topic).with_partitions(decided.copied().unwrap_or(topic.partitions))
+        });
+        let mut topics: Vec<_> = topics.collect();
+        topics.sort_by(|one, other| one.name.cmp(&other.name));
         topics
     };
-    let subtopologies = topology.subtopologies().iter().map(|it| DescribedSubtopology {
-        subtopology_id: Arc::clone(&it.subtopology_id),
-        source_topics: names(&it.source_topics),
-        repartition_sink_topics: names(&it.repartition_sink_topics),
-        state_changelog_topics: internal(&it.state_changelog_topics),
-        repartition_source_topics: internal(&it.repartition_source_topics),
+    let subtopologies = topology.subtopologies().iter().map(|it| {
+        described::Subtopology::default()
+            .with_subtopology_id(it.subtopology_id.clone())
+            .with_source_topics(names(&it.source_topics))
+            .with_repartition_sink_topics(names(&it.repartition_sink_topics))
+            .with_state_changelog_topics(internal(&it.state_changelog_topics))
+            .with_repartition_source_topics(internal(&it.repartition_source_topics))
     });
-    DescribedTopology {
-        epoch: topology.epoch(),
-        subtopologies: Some(subtopologies.collect()),
-    }
+    described::Topology::default()
+        .with_epoch(topology.epoch())
+        .with_subtopologies(Some(subtopologies.collect()))
 }
 
-fn describe_member(member: &Member, topology: &Topology) -> DescribedMember {
-    let profile = member.profile.clone();
+fn describe_topic(topic: &TopicInfo) -> described::TopicInfo {
+    let configs = topic.topic_configs.iter();
+    let configs = configs.map(|it| {
+        KeyValue::default()
+            .with_key(it.key.clone())
+            .with_value(it.value.clone())
+    });
+    described::TopicInfo::default()
+        .with_name(topic.name.clone())
+        .with_replication_factor(topic.replication_factor)
+        .with_topic_configs(configs.collect())
+}
+
+fn describe_member(member: &Member, topology: &Topology) -> described::Member {
+    let profile = &member.profile;
     // A member is responsible for a task until it has acknowledged the revocation.
     let owned: Tasks = member.current.owned().collect();
-    DescribedMember {
-        member_id: Arc::clone(&member.id),
-        member_epoch: member.current.epoch,
-        instance_id: profile.instance_id,
-        rack_id: profile.rack_id,
-        client_id: profile.client_id,
-        client_host: profile.client_host,
-        topology_epoch: profile.topology_epoch,
-        process_id: profile.process_id,
-        user_endpoint: profile.endpoint,
-        client_tags: profile.tags,
-        task_offsets: member.transient.task_offsets.clone(),
-        task_end_offsets: member.transient.task_end_offsets.clone(),
-        assignment: to_wire_assignment(owned.iter(), topology),
-        target_assignment: to_wire_assignment(member.target.iter(), topology),
-        ..DescribedMember::default()
-    }
+    described::Member::default()
+        .with_member_id(str_bytes(&member.id))
+        .with_member_epoch(member.current.epoch)
+        .with_instance_id(profile.instance_id.as_deref().map(str_bytes))
+        .with_rack_id(profile.rack_id.as_deref().map(str_bytes))
+        .with_client_id(str_bytes(&profile.client_id))
+        .with_client_host(str_bytes(&profile.client_host))
+        .with_topology_epoch(profile.topology_epoch)
+        .with_process_id(str_bytes(&profile.process_id))
+        .with_user_endpoint(profile.endpoint.clone())
+        .with_client_tags(profile.tags.clone())
+        .with_task_offsets(member.transient.task_offsets.clone())
+        .with_task_end_offsets(member.transient.task_end_offsets.clone())
+        .with_assignment(to_wire_assignment(owned.iter(), topology))
+        .with_target_assignment(to_wire_assignment(member.target.iter(), topology))
 }

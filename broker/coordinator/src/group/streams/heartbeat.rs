@@ -8,8 +8,9 @@
 
 use std::sync::Arc;
 
-use client::streams::{Status, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::streams_group_heartbeat_response::{Status, TaskIds};
+use kafka_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use node::metadata::features::{NEEDS_LEVEL_2, supports_kafka_4_4};
 use node::metadata::image::Image;
 
@@ -18,14 +19,14 @@ use super::layout::{Layout, status};
 use super::member::{CurrentAssignment, Member, Profile, Role, Task, Tasks, offsets_bytes};
 use super::request::CheckedStreamsHeartbeat;
 use super::topology::Topology;
-use super::{STREAMS_GROUP_TYPE, describe, rebalance, reconcile, static_member};
+use super::{STREAMS_GROUP_TYPE, describe, rebalance, reconcile, static_member, status_code};
 use crate::group::Family;
 use crate::group::assigned::deadlines::DeadlineKind;
 use crate::group::assigned::epochs::{JOINING_EPOCH, LEAVING_EPOCH, STATIC_LEAVE_EPOCH, check_member_epoch};
 use crate::group::config::MAX_PENDING_APPENDS;
 use crate::group::group_entry::{Kind, names_memory_bytes};
 use crate::group::group_error::GroupError;
-use crate::group::runtime::{Now, Response, Runtime, Token, non_negative_ms};
+use crate::group::runtime::{Now, Response, Runtime, Token, non_negative_ms, str_bytes};
 use crate::group::shard::Shard;
 
 /// The first version that supports the status MISSING_CLIENT_TAGS.
@@ -75,7 +76,7 @@ impl Shard {
     /// Handles a joining member. If the group is missing or an empty classic group, a new one is built and installed
     /// only if the member is accepted.
     fn join_streams_group(&mut self, heartbeat: &CheckedStreamsHeartbeat<'_>) -> HeartbeatResult {
-        let group_id = &heartbeat.request.group_id;
+        let group_id = heartbeat.request.group_id.as_str();
         let runtime = &mut self.runtime;
         match self.groups.get(group_id) {
             Some(group) if group.is_being_deleted(&runtime.appends) => {
@@ -86,7 +87,7 @@ impl Shard {
             None => {}
         }
         let image = runtime.image();
-        let mut new_group = StreamsGroup::new(Arc::clone(group_id), &runtime.config);
+        let mut new_group = StreamsGroup::new(group_id.into(), &runtime.config);
         let update = heartbeat.validate(&new_group, &image, runtime)?;
         let response = heartbeat.apply(&mut new_group, update, &image, runtime);
         self.install_group(group_id, Kind::Streams(new_group), ResponseError::UnknownMemberId);
@@ -103,12 +104,9 @@ impl Shard {
             STATIC_LEAVE_EPOCH => static_member::leave(group, &request.member_id),
             _ => rebalance::remove_member(group, &request.member_id, runtime),
         }
-        Ok(StreamsGroupHeartbeatResponse {
-            member_id: Arc::clone(&request.member_id),
-            member_epoch: request.member_epoch,
-            status: Some(Vec::new()),
-            ..StreamsGroupHeartbeatResponse::default()
-        })
+        Ok(StreamsGroupHeartbeatResponse::default()
+            .with_member_id(str_bytes(&request.member_id))
+            .with_member_epoch(request.member_epoch))
     }
 
     pub(super) fn streams_group(&mut self, group_id: &str) -> Result<(&mut StreamsGroup, &mut Runtime), GroupError> {
@@ -178,7 +176,7 @@ impl CheckedStreamsHeartbeat<'_> {
         // If a static member rejoins with another member's id, it replaces both that member and its own predecessor, so
         // the group shrinks.
         let displaces =
-            replaced.is_some_and(|it| it.id != request.member_id) && group.member(&request.member_id).is_some();
+            replaced.is_some_and(|it| *it.id != *request.member_id) && group.member(&request.member_id).is_some();
         let needs_bump = profile.as_ref().is_some_and(|new| match before {
             Some(before) if request.instance_id.is_some() => static_member::affects_assignment(&before.profile, new),
             _ => true,
@@ -228,7 +226,7 @@ impl CheckedStreamsHeartbeat<'_> {
         image: &Image,
         runtime: &mut Runtime,
     ) -> StreamsGroupHeartbeatResponse {
-        let (request, member_id) = (self.request, &self.request.member_id);
+        let (request, member_id) = (self.request, self.request.member_id.as_str());
         let (topology, layout) = (update.topology, Arc::clone(&update.cached_layout.layout));
         let (is_joining, is_first) = (request.member_epoch == JOINING_EPOCH, group.topology().is_none());
         let now_ms = runtime.now.monotonic_ms;
@@ -240,7 +238,7 @@ impl CheckedStreamsHeartbeat<'_> {
             group.data.transient.delayed_until_ms = now_ms.saturating_add(non_negative_ms(delay_ms));
         }
         if let Some(profile) = update.profile {
-            group.store_profile(member_id, profile);
+            group.store_profile(&member_id.into(), profile);
         }
         if let Some(predecessor) = &update.replaced {
             group.take_over(member_id, predecessor, runtime);
@@ -265,24 +263,24 @@ impl CheckedStreamsHeartbeat<'_> {
         let expects_target = delay.is_some() || now_ms < member.transient.new_until_ms;
         // Do not shorten the interval while source topics are missing: Kafka Streams stops after two heartbeat
         // intervals without them.
-        if member.current.state.expects_assignment(expects_target) && !layout.has_problem(Status::MISSING_SOURCE_TOPICS)
+        if member.current.state.expects_assignment(expects_target)
+            && !layout.has_problem(status_code::MISSING_SOURCE_TOPICS)
         {
             interval_ms = interval_ms.min(timing.settling_heartbeat_interval_ms);
         }
         member.deadlines.set(DeadlineKind::Heartbeat, session_ms, runtime);
         let send_assignment =
             track_assignment_confirmation(member, update.owned.as_ref(), assignment_changed) || is_joining;
-        let lists = |role| send_assignment.then(|| topology.task_ids(member.current.assigned.keys(), role));
-        let mut response = StreamsGroupHeartbeatResponse {
-            member_id: Arc::clone(member_id),
-            member_epoch: member.current.epoch,
-            heartbeat_interval_ms: interval_ms,
-            task_offset_interval_ms: runtime.config.streams.task_offset_interval_ms(&request.group_id, image),
-            active_tasks: lists(Role::Active),
-            standby_tasks: lists(Role::Standby),
-            warmup_tasks: send_assignment.then(Vec::new),
-            ..StreamsGroupHeartbeatResponse::default()
-        };
+        let new_list = |id, partitions| TaskIds::default().with_subtopology_id(id).with_partitions(partitions);
+        let lists = |role| send_assignment.then(|| topology.task_lists(member.current.assigned.keys(), role, new_list));
+        let mut response = StreamsGroupHeartbeatResponse::default()
+            .with_member_id(str_bytes(member_id))
+            .with_member_epoch(member.current.epoch)
+            .with_heartbeat_interval_ms(interval_ms)
+            .with_task_offset_interval_ms(runtime.config.streams.task_offset_interval_ms(&request.group_id, image))
+            .with_active_tasks(lists(Role::Active))
+            .with_standby_tasks(lists(Role::Standby))
+            .with_warmup_tasks(send_assignment.then(Vec::new));
 
         let is_stale = member.profile.topology_epoch < topology.epoch();
         let missing_tags = self.missing_tags(&member.profile, image, runtime);
@@ -326,7 +324,7 @@ impl CheckedStreamsHeartbeat<'_> {
                 "Required client tags are missing: {}. Set client.tag.<key>.",
                 missing.join(", ")
             );
-            status(Status::MISSING_CLIENT_TAGS, detail)
+            status(status_code::MISSING_CLIENT_TAGS, detail)
         })
     }
 }
@@ -334,12 +332,7 @@ impl CheckedStreamsHeartbeat<'_> {
 impl From<GroupError> for StreamsGroupHeartbeatResponse {
     fn from(error: GroupError) -> Self {
         let (error_code, message) = error.into_wire();
-        Self {
-            error_code,
-            error_message: message.map(|message| message.as_str().into()),
-            status: Some(Vec::new()),
-            ..Self::default()
-        }
+        Self::default().with_error_code(error_code).with_error_message(message)
     }
 }
 
@@ -380,14 +373,14 @@ fn track_assignment_confirmation(member: &mut Member, owned: Option<&Tasks>, ass
     assignment_changed || !member.transient.has_confirmed
 }
 
-fn request_shutdown(group: &mut StreamsGroup, member_id: &Arc<str>) {
+fn request_shutdown(group: &mut StreamsGroup, member_id: &str) {
     if group.data.transient.shutdown_by.is_none() {
         tracing::info!(
             group = &*group.id,
-            member = &**member_id,
+            member = member_id,
             "a member requested application shutdown"
         );
-        group.data.transient.shutdown_by = Some(Arc::clone(member_id));
+        group.data.transient.shutdown_by = Some(member_id.into());
     }
 }
 
@@ -399,18 +392,18 @@ fn response_statuses(
 ) -> impl Iterator<Item = Status> {
     let stale = is_stale.then(|| {
         status(
-            Status::STALE_TOPOLOGY,
+            status_code::STALE_TOPOLOGY,
             "The member's topology is older than the group's.",
         )
     });
-    let delayed = delay.map(|reason| status(Status::ASSIGNMENT_DELAYED, reason));
+    let delayed = delay.map(|reason| status(status_code::ASSIGNMENT_DELAYED, reason));
     let problem = layout
         .problem
         .as_ref()
         .map(|it| group.data.transient.creation.with_last_error(it));
     let stopped = group.data.transient.shutdown_by.as_ref().map(|member_id| {
         let detail = format!("Member {member_id} requested a shutdown of the application.");
-        status(Status::SHUTDOWN_APPLICATION, detail)
+        status(status_code::SHUTDOWN_APPLICATION, detail)
     });
     [stale, delayed, problem, stopped].into_iter().flatten()
 }

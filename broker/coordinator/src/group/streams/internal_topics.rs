@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use client::streams::Status;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::streams_group_heartbeat_response::Status;
 
 use super::layout::{internal_topics, status};
-use crate::group::runtime::{Now, str_bytes};
+use super::status_code;
+use crate::group::runtime::Now;
 use crate::group::shard::Shard;
 
 /// Minimum time between a group's attempts to create topics.
@@ -28,7 +29,7 @@ impl TopicCreation {
     /// Appends the last creation error to a MISSING_INTERNAL_TOPICS status.
     pub(super) fn with_last_error(&self, problem: &Status) -> Status {
         match &self.last_error {
-            Some(reason) if problem.status_code == Status::MISSING_INTERNAL_TOPICS => {
+            Some(reason) if problem.status_code == status_code::MISSING_INTERNAL_TOPICS => {
                 let detail = format!("{}; creation failed: {reason}", problem.status_detail);
                 status(problem.status_code, detail)
             }
@@ -48,7 +49,7 @@ impl Shard {
             return Vec::new();
         };
         let is_due = group.size() > 0 && now.monotonic_ms >= group.data.transient.creation.not_before_ms;
-        if !is_due || !cached.layout.has_problem(Status::MISSING_INTERNAL_TOPICS) {
+        if !is_due || !cached.layout.has_problem(status_code::MISSING_INTERNAL_TOPICS) {
             return Vec::new();
         }
         let image = runtime.image();
@@ -57,12 +58,12 @@ impl Shard {
         let creatable = missing.into_values().filter_map(|topic| {
             let configs = topic.topic_configs.iter().map(|config| {
                 CreatableTopicConfig::default()
-                    .with_name(str_bytes(&config.key))
-                    .with_value(Some(str_bytes(&config.value)))
+                    .with_name(config.key.clone())
+                    .with_value(Some(config.value.clone()))
             });
             let replication = Some(topic.replication_factor).filter(|factor| *factor != 0);
             let creatable = CreatableTopic::default()
-                .with_name(str_bytes(&topic.name).into())
+                .with_name(topic.name.clone())
                 .with_num_partitions(*cached.layout.partitions.get(&topic.name)?)
                 .with_replication_factor(replication.unwrap_or(DEFAULT_REPLICATION))
                 .with_configs(configs.collect());

@@ -5,12 +5,14 @@
 //! topics.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
-use client::streams::{CopartitionGroup, Status, Subtopology, TopicInfo};
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::TopicName;
+use kafka_protocol::messages::streams_group_heartbeat_request::{CopartitionGroup, Subtopology, TopicInfo};
+use kafka_protocol::messages::streams_group_heartbeat_response::Status;
 use node::metadata::image::Image;
 
+use super::status_code;
 use super::topology::{Topology, input_topics};
 use crate::group::group_error::GroupError;
 
@@ -22,7 +24,7 @@ pub(super) struct Layout {
     /// Task count per subtopology; empty while `problem` is set.
     pub(super) tasks: Vec<i32>,
     /// Required partition count of each internal topic.
-    pub(super) partitions: BTreeMap<Arc<str>, i32>,
+    pub(super) partitions: BTreeMap<TopicName, i32>,
     /// Why the group is not ready.
     pub(super) problem: Option<Status>,
 }
@@ -39,7 +41,7 @@ enum Failure {
 struct LayoutBuilder<'a> {
     topology: &'a Topology,
     image: &'a Image,
-    needed: BTreeMap<Arc<str>, i32>,
+    needed: BTreeMap<TopicName, i32>,
 }
 
 impl Layout {
@@ -83,7 +85,7 @@ impl LayoutBuilder<'_> {
         let sources = subtopologies.iter().flat_map(|it| &it.source_topics);
         if let Some(missing) = self.format_missing_topics(sources) {
             let detail = format!("Source topics {missing} are missing.");
-            return Err(Failure::Problem(Status::MISSING_SOURCE_TOPICS, detail));
+            return Err(Failure::Problem(status_code::MISSING_SOURCE_TOPICS, detail));
         }
         self.size_repartition_topics()?;
         for subtopology in subtopologies {
@@ -98,8 +100,7 @@ impl LayoutBuilder<'_> {
         let tasks = tasks.collect::<Result<Vec<_>, _>>()?;
         for (subtopology, &count) in subtopologies.iter().zip(&tasks) {
             let changelogs = subtopology.state_changelog_topics.iter();
-            self.needed
-                .extend(changelogs.map(|topic| (Arc::clone(&topic.name), count)));
+            self.needed.extend(changelogs.map(|topic| (topic.name.clone(), count)));
         }
         self.check_internal_topics()?;
         Ok(tasks)
@@ -112,7 +113,7 @@ impl LayoutBuilder<'_> {
         let repartitioned = || subtopologies.iter().flat_map(|it| &it.repartition_source_topics);
         let fixed = repartitioned().filter(|topic| topic.partitions > 0);
         self.needed
-            .extend(fixed.map(|topic| (Arc::clone(&topic.name), topic.partitions)));
+            .extend(fixed.map(|topic| (topic.name.clone(), topic.partitions)));
         let mut worklist: BTreeSet<(usize, usize)> = (0..subtopologies.len()).map(|index| (0, index)).collect();
         let mut is_done = vec![false; subtopologies.len()];
         while let Some((round, index)) = worklist.pop_first() {
@@ -131,7 +132,7 @@ impl LayoutBuilder<'_> {
             };
             is_done[index] = true;
             for sink in &subtopology.repartition_sink_topics {
-                self.needed.entry(Arc::clone(sink)).or_insert(max);
+                self.needed.entry(sink.clone()).or_insert(max);
                 let reader = self.topology.subtopology_for_topic(sink);
                 worklist.extend(reader.map(|reader| (round + usize::from(reader <= index), reader)));
             }
@@ -141,7 +142,8 @@ impl LayoutBuilder<'_> {
         match all.find(|name| !self.needed.contains_key(*name)) {
             None => Ok(()),
             Some(name) => Err(Failure::Invalid(format!(
-                "Cannot determine the partition count of repartition topic {name}: no source topic feeds it."
+                "Cannot determine the partition count of repartition topic {}: no source topic feeds it.",
+                name.0
             ))),
         }
     }
@@ -153,19 +155,19 @@ impl LayoutBuilder<'_> {
             || select_by_indexes(&group.repartition_source_topics, &subtopology.repartition_source_topics);
         let fixed = repartitioned().filter(|it| it.partitions > 0).map(|it| &it.name);
         let given = select_by_indexes(&group.source_topics, &subtopology.source_topics).chain(fixed);
-        let mut given = given.map(|name| (name, self.partition_count(name)));
+        let mut given = given.map(|name| (name.as_str(), self.partition_count(name)));
         let first = given.next();
         if let Some((one, count)) = first
             && let Some((other, differing)) = given.find(|(_, of_other)| *of_other != count)
         {
             let detail =
                 format!("{one} has {count} partitions and {other} has {differing}, but they must be copartitioned.");
-            return Err(Failure::Problem(Status::INCORRECTLY_PARTITIONED_TOPICS, detail));
+            return Err(Failure::Problem(status_code::INCORRECTLY_PARTITIONED_TOPICS, detail));
         }
         let largest = || repartitioned().map(|topic| self.partition_count(&topic.name)).max();
         if let Some(count) = first.map(|(_, count)| count).or_else(largest) {
             let free = repartitioned().filter(|topic| topic.partitions <= 0);
-            self.needed.extend(free.map(|topic| (Arc::clone(&topic.name), count)));
+            self.needed.extend(free.map(|topic| (topic.name.clone(), count)));
         }
         Ok(())
     }
@@ -176,13 +178,16 @@ impl LayoutBuilder<'_> {
             if let (Some(found), Some(&needed)) = (self.existing_partitions(name), self.needed.get(name))
                 && found != needed
             {
-                let detail = format!("Internal topic {name} has {found} partitions, but requires {needed}.");
-                return Err(Failure::Problem(Status::INCORRECTLY_PARTITIONED_TOPICS, detail));
+                let detail = format!(
+                    "Internal topic {} has {found} partitions, but requires {needed}.",
+                    name.0
+                );
+                return Err(Failure::Problem(status_code::INCORRECTLY_PARTITIONED_TOPICS, detail));
             }
         }
         self.format_missing_topics(names()).map_or(Ok(()), |missing| {
             let detail = format!("Internal topics are missing: {missing}");
-            Err(Failure::Problem(Status::MISSING_INTERNAL_TOPICS, detail))
+            Err(Failure::Problem(status_code::MISSING_INTERNAL_TOPICS, detail))
         })
     }
 
@@ -191,7 +196,7 @@ impl LayoutBuilder<'_> {
     }
 
     /// Returns a topic's actual partition count, or the planned one if it does not exist.
-    fn partition_count(&self, topic: &str) -> i32 {
+    fn partition_count(&self, topic: &TopicName) -> i32 {
         let count = self
             .existing_partitions(topic)
             .or_else(|| self.needed.get(topic).copied());
@@ -199,8 +204,8 @@ impl LayoutBuilder<'_> {
     }
 
     /// Formats the names of the topics that do not exist; `None` if all exist.
-    fn format_missing_topics<'a>(&self, names: impl Iterator<Item = &'a Arc<str>>) -> Option<String> {
-        let names = names.map(|name| &**name);
+    fn format_missing_topics<'a>(&self, names: impl Iterator<Item = &'a TopicName>) -> Option<String> {
+        let names = names.map(|name| name.as_str());
         let missing: BTreeSet<&str> = names.filter(|name| self.existing_partitions(name).is_none()).collect();
         let named = missing.iter().take(MAX_LISTED_TOPICS).copied().collect::<Vec<_>>();
         match missing.len() - named.len() {
@@ -217,11 +222,11 @@ pub(super) fn internal_topics(topology: &Topology) -> impl Iterator<Item = &Topi
     subtopologies.flat_map(|it| it.repartition_source_topics.iter().chain(&it.state_changelog_topics))
 }
 
-pub(super) fn status(status_code: i8, detail: impl Into<Arc<str>>) -> Status {
-    Status {
-        status_code,
-        status_detail: detail.into(),
-    }
+pub(super) fn status(code: i8, detail: impl Into<String>) -> Status {
+    let detail: String = detail.into();
+    Status::default()
+        .with_status_code(code)
+        .with_status_detail(detail.into())
 }
 
 fn select_by_indexes<'a, T>(indexes: &'a [i16], list: &'a [T]) -> impl Iterator<Item = &'a T> {

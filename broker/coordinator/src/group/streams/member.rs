@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use client::streams::{Endpoint, KeyValue, TaskOffset};
+use kafka_protocol::messages::streams_group_describe_response::{Endpoint, KeyValue, TaskOffset};
 
 use super::group::StreamsData;
 use crate::group::assigned::exclusive::Ownership;
@@ -12,12 +12,12 @@ use crate::group::assigned::group::GroupMember;
 /// Approximate memory per member, excluding names and tasks: the struct, its timer and its record entries.
 const MEMBER_BYTES: usize = size_of::<Member>() + 1_000;
 /// Approximate memory overhead per client tag.
-const TAG_BYTES: usize = 80;
+const TAG_BYTES: usize = size_of::<KeyValue>() + 48;
 /// Approximate memory per task: in the target and current assignments, their records, and the group's owner map.
 pub(super) const TASK_BYTES: usize = 200;
 
 /// Approximate memory per reported task offset, excluding the subtopology id.
-const OFFSET_BYTES: usize = 64;
+const OFFSET_BYTES: usize = size_of::<TaskOffset>() + 24;
 
 /// The work of one subtopology on one partition of each of its inputs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -59,7 +59,7 @@ pub(crate) struct TransientMemberState {
 }
 
 /// The metadata that a member reports.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct Profile {
     /// Set for static members.
     pub(super) instance_id: Option<Arc<str>>,
@@ -97,8 +97,9 @@ impl Profile {
         let names = names
             .chain(&self.instance_id)
             .chain(&self.rack_id)
-            .chain(self.endpoint.iter().map(|it| &it.host));
-        let own: usize = names.chain(tags).map(|name| name.len()).sum();
+            .map(|name| name.len());
+        let texts = tags.chain(self.endpoint.iter().map(|it| &it.host));
+        let own: usize = names.chain(texts.map(|text| text.len())).sum();
         MEMBER_BYTES + 2 * (member_id.len() + own) + self.tags.len() * TAG_BYTES
     }
 }

@@ -29,6 +29,7 @@ mod reconcile;
 pub(super) mod records;
 mod request;
 mod static_member;
+pub(super) mod status_code;
 mod topology;
 mod topology_description;
 

@@ -15,22 +15,26 @@
 use std::fmt;
 
 use bytes::Bytes;
-use client::DecodeError;
-use client::reader::Reader;
-use client::streams::{self as wire, Assignment, Field, KeyValue, TaskIds};
-use weir_wire::Writer;
+use kafka_protocol::messages::streams_group_describe_response::{Assignment, KeyValue, TaskIds};
+use kafka_protocol::messages::streams_group_heartbeat_request as wire;
+use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
+use weir_wire::{DecodeError, Reader, Writer};
 
 use super::member::{CurrentAssignment, OwnedTasks, Profile, Role, Task, Tasks};
 use super::topology::Topology;
 use crate::group::assigned::epochs::{MemberState, TargetEpoch};
-use crate::group::records::{RecordKind, encode_value};
-use crate::machine::RecordError;
+use crate::group::records::{RecordKind, encode_value, read_target_epoch};
+use crate::group::runtime::str_bytes;
 
 const VERSION: i16 = 0;
 /// The only setting that affects the assignment.
 const STANDBY_REPLICAS: &str = "num.standby.replicas";
 /// The role of each stored task list. The warm-up list is ignored, because Kafka 4.4 assigns no warm-up tasks.
 const TASK_LIST_ROLES: [Option<Role>; 3] = [Some(Role::Active), Some(Role::Standby), None];
+
+// The byte before a nullable structure.
+const ABSENT: i8 = -1;
+const PRESENT: i8 = 1;
 
 // The states of a member.
 const MEMBER_STABLE: i8 = 1;
@@ -69,53 +73,38 @@ pub(super) struct StoredAssignment {
     owned: [Vec<(Role, TaskIds, Vec<i32>)>; 2],
 }
 
-pub(crate) fn decode_for_display(kind: &RecordKind, bytes: &[u8]) -> Result<impl fmt::Display + use<>, RecordError> {
-    Value::decode(kind, &Bytes::copy_from_slice(bytes))
+pub(crate) fn decode_for_display(kind: &RecordKind, bytes: &[u8]) -> Result<impl fmt::Display + use<>, DecodeError> {
+    Value::decode(kind, bytes)
 }
 
 impl Value {
-    pub(super) fn decode(part: &RecordKind, bytes: &Bytes) -> Result<Self, RecordError> {
-        let record = "a streams group's value";
-        let field = record;
-        let invalid_length = |length| RecordError::Length { field, length };
-        let to_error = |error| match error {
-            DecodeError::Truncated { needed, left } => RecordError::Truncated { field, needed, left },
-            DecodeError::NotUtf8 => RecordError::Utf8 { field },
-            DecodeError::TooManyElements { count, .. } => invalid_length(count as i64),
-            _ => invalid_length(-1),
-        };
-        let bytes = &mut bytes.clone();
-        match i16::read(bytes).map_err(to_error)? {
-            VERSION => Self::read(part, bytes).map_err(to_error),
-            version => Err(RecordError::Version { record, version }),
-        }
-    }
-
-    fn read(part: &RecordKind, bytes: &mut Bytes) -> Result<Self, DecodeError> {
+    pub(super) fn decode(part: &RecordKind, bytes: &[u8]) -> Result<Self, DecodeError> {
+        let reader = &mut Reader::new(bytes, false);
+        reader.version("a streams group's value", VERSION)?;
         Ok(match part {
-            RecordKind::Epoch => Self::Epoch(read_epoch(bytes)?),
-            RecordKind::TargetEpoch => Self::TargetEpoch(TargetEpoch {
-                number: Field::read(bytes)?,
-                computed_ms: decode_tagged(Reader::new(bytes, true).tagged_field(0)?)?.unwrap_or(0),
-            }),
-            RecordKind::Topology => Self::Topology(Field::read(bytes)?),
+            RecordKind::Epoch => Self::Epoch(read_epoch(reader)?),
+            RecordKind::TargetEpoch => Self::TargetEpoch(read_target_epoch(reader)?),
+            RecordKind::Topology => Self::Topology(read_struct(reader)?),
             RecordKind::Member(_) => Self::Member(Profile {
-                instance_id: Field::read(bytes)?,
-                rack_id: Field::read(bytes)?,
-                client_id: Field::read(bytes)?,
-                client_host: Field::read(bytes)?,
-                rebalance_timeout_ms: Field::read(bytes)?,
-                topology_epoch: Field::read(bytes)?,
-                process_id: Field::read(bytes)?,
-                endpoint: Field::read(bytes)?,
-                tags: Field::read(bytes)?,
+                instance_id: reader.nullable_string()?.map(Into::into),
+                rack_id: reader.nullable_string()?.map(Into::into),
+                client_id: reader.string()?.into(),
+                client_host: reader.string()?.into(),
+                rebalance_timeout_ms: reader.i32()?,
+                topology_epoch: reader.i32()?,
+                process_id: reader.string()?.into(),
+                endpoint: match reader.i8()? {
+                    ABSENT => None,
+                    _ => Some(read_struct(reader)?),
+                },
+                tags: reader.array(read_struct)?,
             }),
-            RecordKind::Target(_) => Self::Target(Field::read(bytes)?),
+            RecordKind::Target(_) => Self::Target(read_struct(reader)?),
             RecordKind::Current(_) => Self::Current(StoredAssignment {
-                epoch: Field::read(bytes)?,
-                previous_epoch: Field::read(bytes)?,
-                state: Field::read(bytes)?,
-                owned: [read_task_lists(bytes)?, read_task_lists(bytes)?],
+                epoch: reader.i32()?,
+                previous_epoch: reader.i32()?,
+                state: reader.i8()?,
+                owned: [read_task_lists(reader)?, read_task_lists(reader)?],
             }),
             _ => unreachable!("a streams group has no record {part:?}"),
         })
@@ -173,7 +162,9 @@ impl StoredAssignment {
                 // Before Kafka 4.2 tasks had no epochs of their own.
                 let default_epoch = if *role == Role::Active { self.epoch } else { 0 };
                 let epochs = epochs.iter().copied().chain(std::iter::repeat(default_epoch));
-                let tasks = topology.resolve_tasks(std::slice::from_ref(list)).zip(epochs);
+                let tasks = topology
+                    .resolve_list(&list.subtopology_id, &list.partitions)
+                    .zip(epochs);
                 let tasks = tasks.filter(|(task, _)| topology.contains(*task));
                 owned.extend(tasks.map(|(task, epoch)| ((*role, task), epoch)));
             }
@@ -197,13 +188,21 @@ impl StoredAssignment {
 
 /// Resolves a stored target assignment, dropping tasks that are not in `topology`.
 pub(super) fn resolve_target(stored: &Assignment, topology: &Topology) -> Tasks {
-    let active = topology
-        .resolve_tasks(&stored.active_tasks)
-        .map(|task| (Role::Active, task));
-    let standby = topology
-        .resolve_tasks(&stored.standby_tasks)
-        .map(|task| (Role::Standby, task));
-    active.chain(standby).filter(|it| topology.contains(it.1)).collect()
+    let mut tasks = Tasks::new();
+    for (role, lists) in [
+        (Role::Active, &stored.active_tasks),
+        (Role::Standby, &stored.standby_tasks),
+    ] {
+        let resolved = lists
+            .iter()
+            .flat_map(|it| topology.resolve_list(&it.subtopology_id, &it.partitions));
+        tasks.extend(
+            resolved
+                .filter(|task| topology.contains(*task))
+                .map(|task| (role, task)),
+        );
+    }
+    tasks
 }
 
 /// Converts tasks to the form used in describe responses and target assignment records.
@@ -211,21 +210,26 @@ pub(super) fn to_wire_assignment<'a>(
     tasks: impl Iterator<Item = &'a (Role, Task)> + Clone,
     topology: &Topology,
 ) -> Assignment {
-    Assignment {
-        active_tasks: topology.task_ids(tasks.clone(), Role::Active),
-        standby_tasks: topology.task_ids(tasks, Role::Standby),
-        warmup_tasks: Vec::new(),
-    }
+    Assignment::default()
+        .with_active_tasks(topology.task_lists(tasks.clone(), Role::Active, task_ids))
+        .with_standby_tasks(topology.task_lists(tasks, Role::Standby, task_ids))
+}
+
+fn task_ids(subtopology_id: StrBytes, partitions: Vec<i32>) -> TaskIds {
+    TaskIds::default()
+        .with_subtopology_id(subtopology_id)
+        .with_partitions(partitions)
 }
 
 pub(super) fn encode_topology(topology: &Topology) -> Bytes {
-    encode_value(|out| topology.spec().write(&mut out.bytes))
+    encode_value(|out| write_struct(out, topology.spec()))
 }
 
 pub(super) fn encode_epoch(epoch: &Epoch) -> Bytes {
     let settings = epoch.standby_replicas.map(|replicas| {
-        let (key, value) = (STANDBY_REPLICAS.into(), replicas.to_string().into());
-        vec![KeyValue { key, value }]
+        [KeyValue::default()
+            .with_key(STANDBY_REPLICAS.into())
+            .with_value(replicas.to_string().into())]
     });
     encode_value(|out| {
         out.i32(epoch.number);
@@ -235,7 +239,7 @@ pub(super) fn encode_epoch(epoch: &Epoch) -> Bytes {
             out.tagged_field(0, |field| field.i32(ready));
         }
         if let Some(settings) = settings {
-            out.tagged_field(1, |field| settings.write(&mut field.bytes));
+            out.tagged_field(1, |field| field.array(&settings, write_struct));
         }
     })
 }
@@ -249,14 +253,15 @@ pub(super) fn encode_member(profile: &Profile) -> Bytes {
         out.i32(profile.rebalance_timeout_ms);
         out.i32(profile.topology_epoch);
         out.string(&profile.process_id);
-        profile.endpoint.write(&mut out.bytes);
-        profile.tags.write(&mut out.bytes);
+        out.i8(if profile.endpoint.is_some() { PRESENT } else { ABSENT });
+        profile.endpoint.iter().for_each(|endpoint| write_struct(out, endpoint));
+        out.array(&profile.tags, write_struct);
         out.no_tagged_fields();
     })
 }
 
 pub(super) fn encode_target_assignment(target: &Tasks, topology: &Topology) -> Bytes {
-    encode_value(|out| to_wire_assignment(target.iter(), topology).write(&mut out.bytes))
+    encode_value(|out| write_struct(out, &to_wire_assignment(target.iter(), topology)))
 }
 
 pub(super) fn encode_current_assignment(current: &CurrentAssignment, topology: &Topology) -> Bytes {
@@ -269,7 +274,7 @@ pub(super) fn encode_current_assignment(current: &CurrentAssignment, topology: &
             MemberState::Waiting => MEMBER_WAITING,
         });
         for owned in [&current.assigned, &current.revoking] {
-            let active = topology.task_ids(owned.keys(), Role::Active);
+            let active = topology.task_lists(owned.keys(), Role::Active, task_ids);
             // Active tasks come first.
             let mut epochs = owned.values().copied();
             out.array(active, |out, list| {
@@ -278,39 +283,60 @@ pub(super) fn encode_current_assignment(current: &CurrentAssignment, topology: &
                 out.array(list.partitions, Writer::i32);
                 out.single_tagged_field(0, |field| field.array(epochs, Writer::i32));
             });
-            topology.task_ids(owned.keys(), Role::Standby).write(&mut out.bytes);
-            Vec::<TaskIds>::new().write(&mut out.bytes);
+            out.array(
+                &topology.task_lists(owned.keys(), Role::Standby, task_ids),
+                write_struct,
+            );
+            // No warm-up tasks.
+            out.length(0);
         }
         out.no_tagged_fields();
     })
 }
 
-fn decode_tagged<T: Field>(field: Option<Bytes>) -> Result<Option<T>, DecodeError> {
-    field.map(|mut field| T::read(&mut field)).transpose()
+/// Writes a structure that a record shares with version 0 of an API.
+fn write_struct<T: Encodable>(out: &mut Writer, value: &T) {
+    value.encode(&mut out.bytes, 0).expect("version 0 has all fields");
 }
 
-fn read_epoch(bytes: &mut Bytes) -> Result<Epoch, DecodeError> {
-    let (number, metadata_hash) = (Field::read(bytes)?, Field::read(bytes)?);
-    let [ready, settings] = Reader::new(bytes, true).tagged_fields([0, 1])?;
-    let settings: Vec<KeyValue> = decode_tagged::<Option<_>>(settings)?.flatten().unwrap_or_default();
-    let replicas = settings.iter().find(|setting| *setting.key == *STANDBY_REPLICAS);
-    Ok(Epoch {
-        number,
-        metadata_hash,
-        ready_topology_epoch: decode_tagged(ready)?.filter(|epoch: &i32| *epoch >= 0),
-        standby_replicas: replicas.and_then(|setting| setting.value.parse().ok()),
-    })
+fn read_struct<T: Decodable>(reader: &mut Reader<'_>) -> Result<T, DecodeError> {
+    let mut rest = reader.rest();
+    let value = T::decode(&mut rest, 0).map_err(|error| DecodeError::Codec(error.to_string()))?;
+    *reader = Reader::new(rest, true);
+    Ok(value)
 }
 
-fn read_task_lists(bytes: &mut Bytes) -> Result<Vec<(Role, TaskIds, Vec<i32>)>, DecodeError> {
+fn read_epoch(reader: &mut Reader<'_>) -> Result<Epoch, DecodeError> {
+    let mut epoch = Epoch {
+        number: reader.i32()?,
+        metadata_hash: reader.i64()?,
+        ready_topology_epoch: None,
+        standby_replicas: None,
+    };
+    reader.tagged_fields(|tag, field| {
+        match tag {
+            0 => epoch.ready_topology_epoch = Some(field.i32()?).filter(|ready| *ready >= 0),
+            1 => {
+                let settings: Vec<KeyValue> = field.array(read_struct)?;
+                let replicas = settings.iter().find(|it| it.key.as_str() == STANDBY_REPLICAS);
+                epoch.standby_replicas = replicas.and_then(|it| it.value.parse().ok());
+            }
+            _ => {}
+        }
+        Ok(())
+    })?;
+    Ok(epoch)
+}
+
+fn read_task_lists(reader: &mut Reader<'_>) -> Result<Vec<(Role, TaskIds, Vec<i32>)>, DecodeError> {
     let mut lists = Vec::new();
     for role in TASK_LIST_ROLES {
-        for _ in 0..Reader::new(bytes, true).count(1)? {
-            let list = TaskIds {
-                subtopology_id: Field::read(bytes)?,
-                partitions: Field::read(bytes)?,
-            };
-            let epochs = decode_tagged::<Option<Vec<i32>>>(Reader::new(bytes, true).tagged_field(0)?)?.flatten();
+        for _ in 0..reader.count(1)? {
+            let list = task_ids(str_bytes(reader.string()?), reader.array(Reader::i32)?);
+            let epochs = reader
+                .tagged_field(0)?
+                .map(|mut field| field.array(Reader::i32))
+                .transpose()?;
             lists.extend(role.map(|role| (role, list, epochs.unwrap_or_default())));
         }
     }

@@ -3,18 +3,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use client::streams::{KeyValue, StreamsGroupHeartbeatRequest, TaskIds, TaskOffset};
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::StreamsGroupHeartbeatRequest;
+use kafka_protocol::messages::streams_group_describe_response::{Endpoint, KeyValue, TaskOffset};
+use kafka_protocol::messages::streams_group_heartbeat_request::TaskIds;
 
 use super::member::{Profile, Role, Tasks};
 use super::topology::{self, Topology};
 use crate::group::assigned::epochs::{JOINING_EPOCH, STATIC_LEAVE_EPOCH};
 use crate::group::assigned::heartbeat::{NO_TIMEOUT, is_blank};
 use crate::group::group_error::GroupError;
-use crate::group::runtime::Client;
+use crate::group::runtime::{Client, str_bytes};
 use crate::group::shard::names_fit_in_record;
 
-/// A heartbeat that has passed the stateless validation, which needs no coordinator lock.
+/// A heartbeat that has passed the stateless validation, which needs no coordinator lock. What the group keeps is
+/// copied, because the request's strings keep its frame alive.
 #[derive(Debug)]
 pub struct CheckedStreamsHeartbeat<'a> {
     pub(super) request: &'a StreamsGroupHeartbeatRequest,
@@ -43,15 +46,29 @@ impl<'a> CheckedStreamsHeartbeat<'a> {
             return invalid(fault);
         }
         let tags = request.client_tags.as_ref().map(|tags| {
-            let by_key: BTreeMap<_, _> = tags.iter().map(|tag| (&tag.key, tag)).collect();
-            by_key.into_values().cloned().collect()
+            let by_key: BTreeMap<_, _> = tags.iter().map(|tag| (&tag.key, &tag.value)).collect();
+            let by_key = by_key.into_iter();
+            by_key
+                .map(|(key, value)| {
+                    KeyValue::default()
+                        .with_key(str_bytes(key))
+                        .with_value(str_bytes(value))
+                })
+                .collect()
         });
         let offsets: [Option<Vec<TaskOffset>>; 2] = [&request.task_offsets, &request.task_end_offsets].map(|offsets| {
             let by_task = offsets
                 .as_ref()?
                 .iter()
-                .map(|it| ((&it.subtopology_id, it.partition), it));
-            Some(by_task.collect::<BTreeMap<_, _>>().into_values().cloned().collect())
+                .map(|it| ((it.subtopology_id.as_str(), it.partition), it.offset));
+            let by_task = by_task.collect::<BTreeMap<_, _>>().into_iter();
+            let copies = by_task.map(|((id, partition), offset)| {
+                TaskOffset::default()
+                    .with_subtopology_id(str_bytes(id))
+                    .with_partition(partition)
+                    .with_offset(offset)
+            });
+            Some(copies.collect())
         });
         let reported = [&request.task_offsets, &request.task_end_offsets].map(|it| it.as_ref().map(Vec::len));
         if offsets.each_ref().map(|it| it.as_ref().map(Vec::len)) != reported {
@@ -97,9 +114,15 @@ impl<'a> CheckedStreamsHeartbeat<'a> {
         let inherits = request.member_epoch != JOINING_EPOCH;
         let kept_endpoint = before.endpoint.as_ref().filter(|_| inherits);
         let kept_rack = before.rack_id.as_ref().filter(|_| inherits);
+        let endpoint = request.user_endpoint.as_ref();
+        let endpoint = endpoint.map(|it| Endpoint::default().with_host(str_bytes(&it.host)).with_port(it.port));
         Profile {
-            instance_id: request.instance_id.as_ref().or(before.instance_id.as_ref()).cloned(),
-            rack_id: request.rack_id.as_ref().or(kept_rack).cloned(),
+            instance_id: request
+                .instance_id
+                .as_deref()
+                .map(Arc::from)
+                .or_else(|| before.instance_id.clone()),
+            rack_id: request.rack_id.as_deref().map(Arc::from).or_else(|| kept_rack.cloned()),
             client_id: same_or(&before.client_id, self.client.id),
             client_host: same_or(&before.client_host, self.client.host),
             rebalance_timeout_ms: match request.rebalance_timeout_ms {
@@ -107,8 +130,11 @@ impl<'a> CheckedStreamsHeartbeat<'a> {
                 timeout_ms => timeout_ms,
             },
             topology_epoch: request.topology.as_ref().map_or(before.topology_epoch, |it| it.epoch),
-            process_id: Arc::clone(request.process_id.as_ref().unwrap_or(&before.process_id)),
-            endpoint: request.user_endpoint.as_ref().or(kept_endpoint).cloned(),
+            process_id: same_or(
+                &before.process_id,
+                request.process_id.as_deref().unwrap_or(&before.process_id),
+            ),
+            endpoint: endpoint.or_else(|| kept_endpoint.cloned()),
             tags: self.tags.as_ref().unwrap_or(&before.tags).clone(),
         }
     }
@@ -121,6 +147,26 @@ fn unsupported_feature(request: &StreamsGroupHeartbeatRequest) -> Option<&'stati
     has_regex.then_some("Streams groups do not support regular expressions for source topics.")
 }
 
+/// The strings that the group keeps, except those with stricter limits.
+fn kept_names(request: &StreamsGroupHeartbeatRequest) -> impl Iterator<Item = &str> {
+    let subtopologies = request.topology.iter().flat_map(|it| &it.subtopologies);
+    let internal = subtopologies.flat_map(|it| it.state_changelog_topics.iter().chain(&it.repartition_source_topics));
+    let pairs = internal
+        .flat_map(|topic| &topic.topic_configs)
+        .chain(request.client_tags.iter().flatten());
+    let offsets = request.task_offsets.iter().chain(&request.task_end_offsets).flatten();
+    [&request.group_id.0, &request.member_id]
+        .into_iter()
+        .chain(
+            [&request.instance_id, &request.rack_id, &request.process_id]
+                .into_iter()
+                .flatten(),
+        )
+        .chain(pairs.flat_map(|it| [&it.key, &it.value]))
+        .chain(offsets.map(|it| &it.subtopology_id))
+        .map(|name| name.as_str())
+}
+
 /// Returns the reason if the request is invalid.
 fn validation_error(request: &StreamsGroupHeartbeatRequest, client: Client<'_>) -> Option<&'static str> {
     let lists: [&Option<Vec<TaskIds>>; 3] = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
@@ -131,7 +177,7 @@ fn validation_error(request: &StreamsGroupHeartbeatRequest, client: Client<'_>) 
         _ if is_blank(&request.group_id) => "The group id is empty.",
         _ if request.instance_id.as_deref().is_some_and(is_blank) => "The instance id is empty.",
         _ if request.rack_id.as_deref().is_some_and(is_blank) => "The rack is empty.",
-        _ if !names_fit_in_record([&*request.group_id, &*request.member_id, client.id, client.host]) => {
+        _ if !names_fit_in_record(kept_names(request).chain([client.id, client.host])) => {
             "A name is longer than 32767 bytes."
         }
         // Limited because every member receives the hosts of all members.

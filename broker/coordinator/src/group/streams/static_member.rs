@@ -3,8 +3,8 @@
 //!
 //! Invariants: no two members have the same instance id; tasks pass to another member id only after their owner has left.
 
-use client::streams::StreamsGroupHeartbeatRequest;
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::StreamsGroupHeartbeatRequest;
 
 use super::group::StreamsGroup;
 use super::member::{CurrentAssignment, Member, OwnedTasks, Profile};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use client::streams::{self as wire, Subtopology};
+use kafka_protocol::messages::streams_group_heartbeat_request::{self as wire, Subtopology};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -144,14 +144,12 @@ fn records_match_kafka_schemas() {
     let head = b"\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03\x02\0\x04\0\0\0\0";
     assert_eq!(records::encode_epoch(&epoch), [&head[..], &settings].concat());
 
-    let subtopologies = vec![Subtopology {
-        subtopology_id: "s".into(),
-        ..Subtopology::default()
-    }];
-    let topology = Topology::new(wire::Topology {
-        epoch: 0,
-        subtopologies,
-    });
+    let subtopologies = vec![Subtopology::default().with_subtopology_id("s".into())];
+    let topology = Topology::new(
+        wire::Topology::default()
+            .with_epoch(0)
+            .with_subtopologies(subtopologies),
+    );
     let current = CurrentAssignment {
         epoch: 5,
         previous_epoch: 4,

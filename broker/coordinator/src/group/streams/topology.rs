@@ -4,9 +4,11 @@
 //! therefore refer to its subtopology by index.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
-use client::streams::{self as wire, Field, Subtopology, TaskIds};
+use bytes::Bytes;
+use kafka_protocol::messages::TopicName;
+use kafka_protocol::messages::streams_group_heartbeat_request::{self as wire, Subtopology, TaskIds};
+use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use node::metadata::topic_name::{is_internal_topic, validate_topic_name};
 
 use super::member::{Role, Task};
@@ -15,17 +17,19 @@ use super::member::{Role, Task};
 const ITEM_OVERHEAD_BYTES: usize = 96;
 /// The index used for an unknown subtopology id.
 const UNKNOWN_SUBTOPOLOGY: usize = usize::MAX;
+const ENCODABLE: &str = "all versions of a topology have the same fields";
 
-#[derive(Debug, PartialEq, Eq, Default)]
+#[derive(Debug, PartialEq, Default)]
 pub(crate) struct Topology {
     spec: wire::Topology,
     /// Maps each input topic to the index of the subtopology that reads it.
-    readers: BTreeMap<Arc<str>, usize>,
+    readers: BTreeMap<StrBytes, usize>,
 }
 
 impl Topology {
     /// Sorts and indexes a topology from a heartbeat or a record.
-    pub(super) fn new(mut spec: wire::Topology) -> Self {
+    pub(super) fn new(spec: wire::Topology) -> Self {
+        let mut spec = detach(spec);
         spec.subtopologies
             .sort_by(|one, other| sort_key(&one.subtopology_id).cmp(&sort_key(&other.subtopology_id)));
         // Instances of one application can list the same copartition groups in different orders.
@@ -37,7 +41,7 @@ impl Topology {
             groups.sort_by_cached_key(|it| (it.source_topics.clone(), it.repartition_source_topics.clone()));
         }
         let indexes = spec.subtopologies.iter().enumerate();
-        let readers = indexes.flat_map(|(index, it)| input_topics(it).map(move |topic| (Arc::clone(topic), index)));
+        let readers = indexes.flat_map(|(index, it)| input_topics(it).map(move |topic| (topic.0.clone(), index)));
         Self {
             readers: readers.collect(),
             spec,
@@ -59,24 +63,31 @@ impl Topology {
 
     /// Returns the index of the subtopology that reads a topic.
     pub(super) fn subtopology_for_topic(&self, topic: &str) -> Option<usize> {
-        self.readers.get(topic).copied()
+        self.readers.get(topic.as_bytes()).copied()
     }
 
     /// The topics that have to exist.
-    pub(super) fn required_topics(&self) -> impl Iterator<Item = &Arc<str>> {
+    pub(super) fn required_topics(&self) -> impl Iterator<Item = &str> {
         let changelogs = self.subtopologies().iter().flat_map(|it| &it.state_changelog_topics);
-        let changelogs: BTreeSet<_> = changelogs.map(|topic| &topic.name).collect();
-        self.readers.keys().chain(changelogs)
+        let changelogs: BTreeSet<_> = changelogs.map(|topic| topic.name.as_str()).collect();
+        self.readers.keys().map(StrBytes::as_str).chain(changelogs)
     }
 
-    /// Resolves wire task lists. Unknown subtopology ids map to `UNKNOWN_SUBTOPOLOGY`.
+    /// Resolves a request's task lists. Unknown subtopology ids map to `UNKNOWN_SUBTOPOLOGY`.
     pub(super) fn resolve_tasks<'a>(&'a self, lists: &'a [TaskIds]) -> impl Iterator<Item = Task> + 'a {
-        lists.iter().flat_map(|list| {
-            let subtopology = self.resolve_task(&list.subtopology_id, 0).subtopology;
-            list.partitions
-                .iter()
-                .map(move |&partition| Task { subtopology, partition })
-        })
+        lists
+            .iter()
+            .flat_map(|list| self.resolve_list(&list.subtopology_id, &list.partitions))
+    }
+
+    /// Resolves the tasks of one subtopology.
+    pub(super) fn resolve_list<'a>(
+        &self,
+        subtopology_id: &str,
+        partitions: &'a [i32],
+    ) -> impl Iterator<Item = Task> + use<'a> {
+        let subtopology = self.resolve_task(subtopology_id, 0).subtopology;
+        partitions.iter().map(move |&partition| Task { subtopology, partition })
     }
 
     /// Resolves one task. An unknown subtopology id maps to `UNKNOWN_SUBTOPOLOGY`.
@@ -94,12 +105,18 @@ impl Topology {
         task.subtopology < self.subtopologies().len()
     }
 
-    /// Converts the tasks with this role to wire task lists. `tasks` must be sorted and belong to this topology.
-    pub(super) fn task_ids<'a>(&self, tasks: impl IntoIterator<Item = &'a (Role, Task)>, role: Role) -> Vec<TaskIds> {
+    /// Groups the tasks with this role by subtopology. `tasks` must be sorted and belong to this topology. `new_list`
+    /// takes a subtopology id and its partitions.
+    pub(super) fn task_lists<'a, L>(
+        &self,
+        tasks: impl IntoIterator<Item = &'a (Role, Task)>,
+        role: Role,
+        new_list: fn(StrBytes, Vec<i32>) -> L,
+    ) -> Vec<L> {
         let tasks: Vec<Task> = tasks.into_iter().filter(|it| it.0 == role).map(|it| it.1).collect();
-        let list = |tasks: &[Task]| TaskIds {
-            subtopology_id: Arc::clone(&self.subtopologies()[tasks[0].subtopology].subtopology_id),
-            partitions: tasks.iter().map(|task| task.partition).collect(),
+        let list = |tasks: &[Task]| {
+            let id = self.subtopologies()[tasks[0].subtopology].subtopology_id.clone();
+            new_list(id, tasks.iter().map(|task| task.partition).collect())
         };
         tasks
             .chunk_by(|one, next| one.subtopology == next.subtopology)
@@ -108,8 +125,32 @@ impl Topology {
     }
 }
 
+/// Copies a topology without its unknown tagged fields, so that it does not keep a request's frame alive.
+fn detach(mut spec: wire::Topology) -> wire::Topology {
+    spec.unknown_tagged_fields.clear();
+    for it in &mut spec.subtopologies {
+        it.unknown_tagged_fields.clear();
+        for group in &mut it.copartition_groups {
+            group.unknown_tagged_fields.clear();
+        }
+        for topic in it
+            .state_changelog_topics
+            .iter_mut()
+            .chain(&mut it.repartition_source_topics)
+        {
+            topic.unknown_tagged_fields.clear();
+            for config in &mut topic.topic_configs {
+                config.unknown_tagged_fields.clear();
+            }
+        }
+    }
+    let mut bytes = Vec::<u8>::with_capacity(spec.compute_size(0).expect(ENCODABLE));
+    spec.encode(&mut bytes, 0).expect(ENCODABLE);
+    wire::Topology::decode(&mut Bytes::from(bytes), 0).expect(ENCODABLE)
+}
+
 /// The topics that a subtopology reads.
-pub(super) fn input_topics(subtopology: &Subtopology) -> impl Iterator<Item = &Arc<str>> {
+pub(super) fn input_topics(subtopology: &Subtopology) -> impl Iterator<Item = &TopicName> {
     let repartitioned = subtopology.repartition_source_topics.iter().map(|topic| &topic.name);
     subtopology.source_topics.iter().chain(repartitioned)
 }
@@ -121,7 +162,7 @@ pub(super) fn memory_bytes(spec: &wire::Topology) -> usize {
         let internal: usize = internal.map(|topic| 2 + topic.topic_configs.len()).sum();
         2 + it.source_topics.len() + it.repartition_sink_topics.len() + it.copartition_groups.len() + internal
     });
-    2 * spec.size() + items.sum::<usize>() * ITEM_OVERHEAD_BYTES
+    2 * spec.compute_size(0).expect(ENCODABLE) + items.sum::<usize>() * ITEM_OVERHEAD_BYTES
 }
 
 /// Returns the reason if the topology names an invalid or broker-internal topic.
@@ -132,8 +173,12 @@ pub(super) fn topic_name_error(spec: &wire::Topology) -> Option<String> {
     });
     names.find_map(|name| match validate_topic_name(name) {
         Err(invalid) => Some(invalid.to_string()),
-        Ok(()) => is_internal_topic(name)
-            .then(|| format!("{name} is a broker-internal topic and cannot be used in a topology.")),
+        Ok(()) => is_internal_topic(name).then(|| {
+            format!(
+                "{} is a broker-internal topic and cannot be used in a topology.",
+                name.0
+            )
+        }),
     })
 }
 
@@ -163,15 +208,15 @@ pub(super) fn validation_error(spec: &wire::Topology) -> Option<String> {
         } else if let Some(topic) = it.state_changelog_topics.iter().find(|topic| topic.partitions != 0) {
             Some(format!(
                 "Changelog topic {} must not specify a partition count.",
-                topic.name
+                topic.name.0
             ))
         } else if let Some(topic) = it.repartition_source_topics.iter().find(|topic| topic.partitions < 0) {
             Some(format!(
                 "The repartition topic {} has a negative number of partitions.",
-                topic.name
+                topic.name.0
             ))
         } else if let Some(topic) = input_topics(it).find(|topic| !read.insert(*topic)) {
-            Some(format!("Topic {topic} is used as a source more than once."))
+            Some(format!("Topic {} is used as a source more than once.", topic.0))
         } else {
             has_bad_index.then(|| {
                 format!("A copartition group of subtopology {id} refers to a topic that the subtopology does not have.")

@@ -13,7 +13,7 @@ fn not_found_message_fits_wire_limit_for_longest_group_id() {
     let id = GroupId(text(&name));
     let classic = shard.describe_groups(std::slice::from_ref(&id), 6).remove(0);
     let (consumer, share) = (shard.describe_consumer_group(&id), shard.describe_share_group(&id));
-    let streams = shard.describe_streams_group(&name.into());
+    let streams = shard.describe_streams_group(&name, false);
     for (error_code, message) in [
         (classic.error_code, classic.error_message.as_deref()),
         (consumer.error_code, consumer.error_message.as_deref()),

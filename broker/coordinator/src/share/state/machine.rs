@@ -8,11 +8,12 @@ use kafka_protocol::ResponseError;
 use super::record::{self, Kind, Snapshot};
 use super::shard::{Reply, Shard};
 use crate::machine::checkpoint::{self, CheckpointError};
-use crate::machine::{AppendId, Effect, Machine, Now, RecordError, replay_unless_applied};
+use crate::machine::{AppendId, Effect, Machine, Now, replay_unless_applied};
 use node::metadata::topic_name::SHARE_GROUP_STATE_TOPIC;
+use weir_wire::DecodeError;
 
 impl Shard {
-    fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), RecordError> {
+    fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), DecodeError> {
         let Some((kind, key)) = record::read_key(key)? else {
             return Ok(());
         };
@@ -76,7 +77,7 @@ impl Machine for Shard {
         value: Option<&[u8]>,
         offset: i64,
         _: Option<i64>,
-    ) -> Result<(), RecordError> {
+    ) -> Result<(), DecodeError> {
         self.applied = replay_unless_applied(self.applied, offset, || self.replay(key, value))?;
         Ok(())
     }

@@ -18,9 +18,8 @@ use bytes::{Bytes, BytesMut};
 
 use super::fence::OrderId;
 use super::partition_state::{Span, Stored, Summary, UNSET, merged_spans};
-use crate::machine::{Reader, RecordError};
 use crate::share::Key;
-use weir_wire::Writer;
+use weir_wire::{DecodeError, Reader, Writer};
 
 const SNAPSHOT_RECORD_TYPE: i16 = 0;
 const UPDATE_RECORD_TYPE: i16 = 1;
@@ -88,49 +87,47 @@ pub(crate) fn put_spans(out: &mut Writer, spans: &[Span]) {
 }
 
 /// Returns `None` for a record type of a newer Kafka version.
-pub(crate) fn read_key(bytes: &[u8]) -> Result<Option<(Kind, Key)>, RecordError> {
-    let mut reader = Reader::new(bytes);
-    let kind = match reader.int16("key version")? {
+pub(crate) fn read_key(bytes: &[u8]) -> Result<Option<(Kind, Key)>, DecodeError> {
+    let mut reader = Reader::new(bytes, false);
+    let kind = match reader.i16()? {
         SNAPSHOT_RECORD_TYPE => Kind::Snapshot,
         UPDATE_RECORD_TYPE => Kind::Update,
         _ => return Ok(None),
     };
     let key = Key {
-        group: reader.string("group")?.into(),
-        topic_id: reader.uuid("topic id")?,
-        partition: reader.int32("partition")?,
+        group: reader.string()?.into(),
+        topic_id: reader.uuid()?,
+        partition: reader.i32()?,
     };
     Ok(Some((kind, key)))
 }
 
-pub(crate) fn read_value(kind: Kind, bytes: &[u8]) -> Result<Snapshot, RecordError> {
-    let mut reader = Reader::new(bytes);
-    reader.version("value version", "share state", VERSION)?;
-    let epoch = reader.int32("snapshot epoch")?;
+pub(crate) fn read_value(kind: Kind, bytes: &[u8]) -> Result<Snapshot, DecodeError> {
+    let mut reader = Reader::new(bytes, false);
+    reader.version("share state", VERSION)?;
+    let epoch = reader.i32()?;
     let state_epoch = match kind {
-        Kind::Snapshot => reader.int32("state epoch")?,
+        Kind::Snapshot => reader.i32()?,
         Kind::Update => UNSET,
     };
-    let (leader_epoch, start_offset) = (reader.int32("leader epoch")?, reader.int64("start offset")?);
+    let (leader_epoch, start_offset) = (reader.i32()?, reader.i64()?);
     let written_ms = match kind {
-        Kind::Snapshot => reader.int64("created").and_then(|_| reader.int64("written"))?,
+        Kind::Snapshot => reader.i64().and_then(|_| reader.i64())?,
         Kind::Update => 0,
     };
-    let spans = reader.struct_array("state batches", |reader| {
+    let spans = reader.structures(|reader| {
         Ok(Span {
-            first: reader.int64("first offset")?,
-            last: reader.int64("last offset")?,
-            state: reader.take("delivery state", 1)?[0].cast_signed(),
-            deliveries: reader.int16("delivery count")?,
+            first: reader.i64()?,
+            last: reader.i64()?,
+            state: reader.i8()?,
+            deliveries: reader.i16()?,
         })
     })?;
     let (mut delivery_complete_count, mut order) = (UNSET, None);
     reader.tagged_fields(|tag, field| {
         match tag {
-            DELIVERY_COMPLETE_COUNT_TAG => {
-                delivery_complete_count = Reader::new(field).int32("delivery complete count")?
-            }
-            INITIALIZED_BY_TAG => order = OrderId::decode(field),
+            DELIVERY_COMPLETE_COUNT_TAG => delivery_complete_count = field.i32()?,
+            INITIALIZED_BY_TAG => order = OrderId::decode(field.rest()),
             _ => {}
         }
         Ok(())

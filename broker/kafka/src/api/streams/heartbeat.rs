@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use client::streams::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, StreamsGroupHeartbeatResponseV1};
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use weir_coordinator::coordinator::Answer;
 use weir_coordinator::group::{CheckedStreamsHeartbeat, Now, Response, Shard};
 use weir_network::connection::{Outcome, Request};
 
+use super::check_protocol_enabled;
 use super::internal_topics::CreationRequest;
-use super::{check_protocol_enabled, topics_of};
 use crate::api::Context;
 use crate::api::group_members::{RequestSender, heartbeat_response_builder};
 use crate::api::group_response::{encode, respond_detached};
@@ -22,38 +22,26 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         authorizer.check_group(&body.group_id)?;
         let checked = CheckedStreamsHeartbeat::new(&body, sender.client())?;
         authorizer.check_topics(body.topology.iter().flat_map(|it| &it.subtopologies).flat_map(|it| {
-            topics_of(
-                [&it.source_topics, &it.repartition_sink_topics],
-                [&it.repartition_source_topics, &it.state_changelog_topics],
-            )
+            let internal = it.repartition_source_topics.iter().chain(&it.state_changelog_topics);
+            let named = it.source_topics.iter().chain(&it.repartition_sink_topics);
+            named.chain(internal.map(|topic| &topic.name)).map(|name| name.as_str())
         }))?;
         Ok(checked)
     };
-    let is_v0 = request.header.api_version == 0;
     let mut wants_description = false;
     let answer = match check_protocol_enabled(context).and_then(check) {
         Ok(checked) => call_coordinator(context, &request, &body, &checked, &mut wants_description),
-        Err(refusal) => {
-            let response = StreamsGroupHeartbeatResponse::from(refusal);
-            return match is_v0 {
-                true => encode(&request.header, &response, true),
-                false => encode(&request.header, &StreamsGroupHeartbeatResponseV1::from(response), true),
-            };
-        }
+        Err(refusal) => return encode(&request.header, &StreamsGroupHeartbeatResponse::from(refusal), true),
     };
     let response = heartbeat_response_builder(context, |answer| match answer {
         Response::StreamsGroupHeartbeat(response) => (response.error_code, response),
         other => unreachable!("unexpected response to StreamsGroupHeartbeat: {other:?}"),
     });
-    if is_v0 {
-        return respond_detached(&request.header, answer, response);
-    }
     let streams = &context.config.load().groups.streams;
     let recovery_lag = streams.acceptable_recovery_lag(&body.group_id, &context.node.image());
     let stays = body.member_epoch >= 0;
     respond_detached(&request.header, answer, move |answer| {
-        let (response, failed) = response(answer);
-        let mut response = StreamsGroupHeartbeatResponseV1::from(response);
+        let (mut response, failed) = response(answer);
         if stays && !failed {
             response.acceptable_recovery_lag = recovery_lag;
             response.topology_description_required = wants_description;
@@ -83,7 +71,7 @@ fn call_coordinator(
     let answer = coordinator.call_for_member(&body.group_id, body.member_epoch, handle);
     if let Some((topics, permit)) = missing {
         let creation = CreationRequest::new(request, topics);
-        let (context, group_id) = (Arc::clone(context), Arc::clone(&body.group_id));
+        let (context, group_id) = (Arc::clone(context), body.group_id.as_str().to_owned());
         tokio::spawn(async move {
             let error = creation.send(context).await.err();
             coordinator.missing_topics_tried(&group_id, error.as_deref());

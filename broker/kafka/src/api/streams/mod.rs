@@ -5,9 +5,6 @@ pub(super) mod heartbeat;
 mod internal_topics;
 pub(super) mod topology_description;
 
-use std::sync::Arc;
-
-use client::streams::TopicInfo;
 use node::metadata::features::STREAMS_VERSION;
 use weir_coordinator::group::{Family, GroupError};
 
@@ -18,10 +15,4 @@ use super::group_members::check_enabled;
 fn check_protocol_enabled(context: &Context) -> Result<(), GroupError> {
     let is_enabled = context.config.load().groups.streams.is_enabled;
     check_enabled(context, Family::Streams, is_enabled, STREAMS_VERSION)
-}
-
-/// All topics of a subtopology, including its internal topics.
-fn topics_of<'a>(named: [&'a [Arc<str>]; 2], internal: [&'a [TopicInfo]; 2]) -> impl Iterator<Item = &'a str> {
-    let internal = internal.into_iter().flatten().map(|topic| &topic.name);
-    named.into_iter().flatten().chain(internal).map(|name| &**name)
 }

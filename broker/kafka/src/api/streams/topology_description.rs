@@ -3,8 +3,10 @@
 
 use std::sync::Arc;
 
-use client::streams::{TopologyDescriptionUpdateRequest, TopologyDescriptionUpdateResponse};
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{
+    StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse,
+};
 use weir_coordinator::group::GroupError;
 use weir_network::connection::{Outcome, Request};
 
@@ -13,13 +15,18 @@ use crate::api::Context;
 use crate::api::group_response::encode;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: TopologyDescriptionUpdateRequest = or_close!(request.decode());
-    let response =
-        store(context, &request, body).map_or_else(Into::into, |()| TopologyDescriptionUpdateResponse::default());
+    let body: StreamsGroupTopologyDescriptionUpdateRequest = or_close!(request.decode());
+    let response = store(context, &request, body).map_or_else(Into::into, |()| {
+        StreamsGroupTopologyDescriptionUpdateResponse::default()
+    });
     encode(&request.header, &response, response.error_code != 0)
 }
 
-fn store(context: &Context, request: &Request, body: TopologyDescriptionUpdateRequest) -> Result<(), GroupError> {
+fn store(
+    context: &Context,
+    request: &Request,
+    body: StreamsGroupTopologyDescriptionUpdateRequest,
+) -> Result<(), GroupError> {
     check_protocol_enabled(context)?;
     context.authorizer(request).check_group(&body.group_id)?;
     if !context.config.load().groups.streams.keeps_topology_descriptions {

@@ -1,29 +1,54 @@
 //! Static members, tasks that change their role, reported offsets, client tags and topology descriptions.
 
-use client::streams::*;
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::streams_group_heartbeat_request::{CopartitionGroup, KeyValue, TaskOffset};
+use kafka_protocol::messages::streams_group_topology_description_update_request::{
+    TopologyDescription, TopologyDescriptionSubtopology,
+};
+use kafka_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupTopologyDescriptionUpdateRequest};
 use node::metadata::features::WEIR;
 use node::metadata::record::{Directory, Record as Metadata, RegisterBrokerRecord};
 use uuid::Uuid;
 
 use super::rig::*;
+use crate::group::streams::status_code;
 use crate::group::tests::consumer::rig::CLIENT;
-use crate::group::tests::harness::{GROUP, code};
+use crate::group::tests::harness::{GROUP, code, text, topic_name};
 use crate::group::*;
 
 fn as_static(request: StreamsGroupHeartbeatRequest) -> StreamsGroupHeartbeatRequest {
-    StreamsGroupHeartbeatRequest {
-        instance_id: Some("i".into()),
-        ..request
-    }
+    request.with_instance_id(Some("i".into()))
 }
 
 fn offset(partition: i32) -> TaskOffset {
-    TaskOffset {
-        subtopology_id: "1".into(),
-        partition,
-        offset: 7,
-    }
+    TaskOffset::default()
+        .with_subtopology_id("1".into())
+        .with_partition(partition)
+        .with_offset(7)
+}
+
+/// The first member's reported offsets, by partition.
+fn described_offsets(shard: &Shard) -> Vec<(i32, i64)> {
+    let offsets = describe(shard).members.remove(0).task_offsets;
+    offsets.iter().map(|it| (it.partition, it.offset)).collect()
+}
+
+#[test]
+fn group_keeps_neither_the_frame_nor_unknown_tagged_fields_of_a_heartbeat() {
+    let frame = bytes::Bytes::from(b"1".to_vec());
+    let slice = || kafka_protocol::protocol::StrBytes::from_utf8(frame.clone()).unwrap();
+    let mut topology = word_count().with_unknown_tagged_field(99, frame.clone());
+    topology.subtopologies[0].subtopology_id = slice();
+    let request = join_request("a", "one")
+        .with_member_id(slice())
+        .with_topology(Some(topology))
+        .with_client_tags(Some(vec![KeyValue::default().with_key(slice()).with_value(slice())]))
+        .with_task_offsets(Some(vec![offset(0).with_subtopology_id(slice())]));
+    let mut rig = Rig::ready();
+    assert_eq!(rig.send(&request).error_code, 0);
+    drop(request);
+    assert!(frame.is_unique());
+    assert_eq!(rig.send(&join_request("b", "two")).error_code, 0);
 }
 
 #[test]
@@ -99,46 +124,33 @@ fn assigns_task_to_member_that_reports_local_state() {
         let mut rig = Rig::ready();
         rig.set("streams.initial.rebalance.delay.ms", "3000");
         for (member, own) in [("a", partition), ("b", 1 - partition)] {
-            rig.send(&StreamsGroupHeartbeatRequest {
-                task_offsets: Some(vec![offset(own)]),
-                ..join_request(member, member)
-            });
+            rig.send(&join_request(member, member).with_task_offsets(Some(vec![offset(own)])));
         }
         rig.harness.advance(3_000);
         let [active, _] = assignment(&rig.send(&heartbeat("a", 1))).unwrap();
         assert!(active.contains(&("1".into(), partition)));
-        assert_eq!(
-            describe(&rig.harness.shard).members[0].task_offsets,
-            [offset(partition)]
-        );
+        assert_eq!(described_offsets(&rig.harness.shard), [(partition, 7)]);
     }
 }
 
 #[test]
 fn rollback_keeps_reported_task_offsets() {
     let mut rig = Rig::ready();
-    rig.send(&StreamsGroupHeartbeatRequest {
-        task_offsets: Some(vec![offset(0)]),
-        ..join_request("a", "one")
-    });
+    rig.send(&join_request("a", "one").with_task_offsets(Some(vec![offset(0)])));
     let Rig { harness, .. } = &mut rig;
     harness.commits_appends = false;
     let token = harness.token();
     submit(&mut harness.shard, token, &join_request("b", "two"), harness.now);
     harness.run();
     harness.fail(ResponseError::NotEnoughReplicas);
-    let members = describe(&harness.shard).members;
-    assert_eq!(members.len(), 1);
-    assert_eq!(members[0].task_offsets, [offset(0)]);
+    assert_eq!(describe(&harness.shard).members.len(), 1);
+    assert_eq!(described_offsets(&harness.shard), [(0, 7)]);
 }
 
 #[test]
 fn reported_task_offsets_count_against_member_memory() {
     let mut rig = Rig::with(|config| config.member_memory = MemberMemory::new(10_000, 20_000));
-    let reporting = |count| StreamsGroupHeartbeatRequest {
-        task_end_offsets: Some((0..count).map(offset).collect()),
-        ..join_request("a", "one")
-    };
+    let reporting = |count| join_request("a", "one").with_task_end_offsets(Some((0..count).map(offset).collect()));
     assert_eq!(
         rig.send(&reporting(1_000)).error_code,
         code(ResponseError::PolicyViolation)
@@ -155,13 +167,11 @@ fn heartbeat_reports_missing_client_tags() {
     rig.set("streams.rack.aware.assignment.tags", "zone");
     assert_eq!(
         statuses(&rig.send(&join_request("a", "one"))),
-        [Status::MISSING_CLIENT_TAGS]
+        [status_code::MISSING_CLIENT_TAGS]
     );
     let (key, value) = ("zone".into(), "1".into());
-    let tagged = StreamsGroupHeartbeatRequest {
-        client_tags: Some(vec![KeyValue { key, value }]),
-        ..join_request("a", "one")
-    };
+    let tagged =
+        join_request("a", "one").with_client_tags(Some(vec![KeyValue::default().with_key(key).with_value(value)]));
     assert_eq!(statuses(&rig.send(&tagged)), [0; 0]);
 }
 
@@ -178,19 +188,22 @@ fn requests_topology_description_from_one_member_until_stored() {
     rig.harness.advance(30_000);
     assert!(is_asked(&mut rig, "b"));
 
-    let description = TopologyDescription {
-        subtopologies: vec![SubtopologyDescription::default()],
-        global_stores: Vec::new(),
-    };
-    let update = TopologyDescriptionUpdateRequest {
-        group_id: GROUP.into(),
-        member_id: "b".into(),
-        topology_epoch: 0,
-        topology_description: description.clone(),
-    };
+    let description = TopologyDescription::default().with_subtopologies(vec![
+        TopologyDescriptionSubtopology::default().with_subtopology_id("0".into()),
+    ]);
+    let update = StreamsGroupTopologyDescriptionUpdateRequest::default()
+        .with_group_id(text(GROUP).into())
+        .with_member_id("b".into())
+        .with_topology_epoch(0)
+        .with_topology_description(description);
     assert!(rig.harness.shard.store_topology_description(update).is_ok());
-    let described = rig.harness.shard.describe_streams_group_v1(&GROUP.into(), true);
-    assert_eq!(described.topology_description, Some(description));
+    let described = rig.harness.shard.describe_streams_group(GROUP, true);
+    assert_eq!(
+        described.topology_description.unwrap().subtopologies[0]
+            .subtopology_id
+            .as_str(),
+        "0"
+    );
     rig.harness.advance(30_000);
     assert!(!is_asked(&mut rig, "b"));
     rig.restart();
@@ -211,10 +224,7 @@ fn static_member_that_joins_again_with_its_own_id_keeps_its_tasks() {
 #[test]
 fn static_member_that_restarts_without_a_rack_has_none() {
     let mut rig = Rig::ready();
-    rig.send(&StreamsGroupHeartbeatRequest {
-        rack_id: Some("east".into()),
-        ..as_static(join_request("a", "one"))
-    });
+    rig.send(&as_static(join_request("a", "one")).with_rack_id(Some("east".into())));
     rig.send(&as_static(heartbeat("a", -2)));
     rig.send(&as_static(join_request("b", "one")));
     assert_eq!(describe(&rig.harness.shard).members[0].rack_id, None);
@@ -238,15 +248,11 @@ fn order_of_copartitioned_topics_does_not_change_the_topology() {
     for (member, source_topics) in [("a", vec![0, 1]), ("b", vec![1, 0])] {
         let mut topology = word_count();
         let split = &mut topology.subtopologies[1];
-        split.source_topics.push("more".into());
-        split.copartition_groups.push(CopartitionGroup {
-            source_topics,
-            ..CopartitionGroup::default()
-        });
-        let request = StreamsGroupHeartbeatRequest {
-            topology: Some(topology),
-            ..join_request(member, member)
-        };
+        split.source_topics.push(topic_name("more"));
+        split
+            .copartition_groups
+            .push(CopartitionGroup::default().with_source_topics(source_topics));
+        let request = join_request(member, member).with_topology(Some(topology));
         assert_eq!(rig.send(&request).error_code, 0, "{member}");
     }
 }

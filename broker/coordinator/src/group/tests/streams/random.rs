@@ -11,10 +11,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use client::streams::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::OffsetCommitRequest;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_protocol::messages::{OffsetCommitRequest, StreamsGroupHeartbeatResponse};
+use kafka_protocol::protocol::StrBytes;
 use node::metadata::image::ResourceType;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -179,15 +179,12 @@ impl World {
             let token = Token(self.next_number());
             let instance_id = self.instance_id(number);
             let epoch = if instance_id.is_some() { -2 } else { -1 };
-            let request = StreamsGroupHeartbeatRequest {
-                instance_id,
-                ..heartbeat(&id, epoch)
-            };
+            let request = heartbeat(&id, epoch).with_instance_id(instance_id);
             submit(&mut self.shard, token, &request, self.now);
         }
     }
 
-    fn instance_id(&self, number: usize) -> Option<std::sync::Arc<str>> {
+    fn instance_id(&self, number: usize) -> Option<StrBytes> {
         (self.has_static_members && number != 1).then(|| format!("instance-{number}").into())
     }
 
@@ -207,7 +204,7 @@ impl World {
             epoch if thread.reported.as_ref() == Some(&thread.owned) => heartbeat(id, epoch),
             epoch => heartbeat_owning(id, epoch, &thread.owned),
         };
-        let request = StreamsGroupHeartbeatRequest { instance_id, ..request };
+        let request = request.with_instance_id(instance_id);
         (thread.reported, thread.in_flight) = (Some(thread.owned.clone()), Some(token));
         submit(&mut self.shard, token, &request, self.now);
         create_missing_topics(&mut self.shard, &self.topics, self.now);

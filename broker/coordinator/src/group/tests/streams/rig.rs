@@ -3,11 +3,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use client::streams::*;
+use kafka_protocol::messages::streams_group_describe_response::DescribedGroup;
+use kafka_protocol::messages::streams_group_heartbeat_request::{Subtopology, TaskIds, TopicInfo, Topology};
+use kafka_protocol::messages::{
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, streams_group_heartbeat_response,
+};
 use node::metadata::image::ResourceType;
 
 use crate::group::tests::consumer::rig::{CLIENT, Topics};
-use crate::group::tests::harness::{GROUP, Harness, uuids};
+use crate::group::tests::harness::{GROUP, Harness, text, topic_name, uuids};
 use crate::group::*;
 
 /// Tasks, by subtopology and partition.
@@ -16,41 +20,28 @@ pub(super) type TaskSet = BTreeSet<(Arc<str>, i32)>;
 pub(super) const INTERNAL: [&str; 2] = ["counts", "words"];
 
 pub(super) fn internal(name: &str) -> TopicInfo {
-    TopicInfo {
-        name: name.into(),
-        ..TopicInfo::default()
-    }
+    TopicInfo::default().with_name(topic_name(name))
 }
 
 /// Subtopology 0 reads `lines` and writes `words`. Subtopology 1 reads `words` and has the changelog `counts`.
 pub(super) fn word_count() -> Topology {
-    let split = Subtopology {
-        subtopology_id: "0".into(),
-        source_topics: vec!["lines".into()],
-        repartition_sink_topics: vec!["words".into()],
-        ..Subtopology::default()
-    };
-    let count = Subtopology {
-        subtopology_id: "1".into(),
-        repartition_source_topics: vec![internal("words")],
-        state_changelog_topics: vec![internal("counts")],
-        ..Subtopology::default()
-    };
-    Topology {
-        epoch: 0,
-        subtopologies: vec![count, split],
-    }
+    let split = Subtopology::default()
+        .with_subtopology_id("0".into())
+        .with_source_topics(vec![topic_name("lines")])
+        .with_repartition_sink_topics(vec![topic_name("words")]);
+    let count = Subtopology::default()
+        .with_subtopology_id("1".into())
+        .with_repartition_source_topics(vec![internal("words")])
+        .with_state_changelog_topics(vec![internal("counts")]);
+    Topology::default().with_epoch(0).with_subtopologies(vec![count, split])
 }
 
 /// A heartbeat without optional fields.
 pub(super) fn heartbeat(member: &str, epoch: i32) -> StreamsGroupHeartbeatRequest {
-    StreamsGroupHeartbeatRequest {
-        group_id: GROUP.into(),
-        member_id: member.into(),
-        member_epoch: epoch,
-        rebalance_timeout_ms: -1,
-        ..StreamsGroupHeartbeatRequest::default()
-    }
+    StreamsGroupHeartbeatRequest::default()
+        .with_group_id(text(GROUP).into())
+        .with_member_id(text(member))
+        .with_member_epoch(epoch)
 }
 
 /// A heartbeat that reports the owned active and standby tasks.
@@ -59,32 +50,29 @@ pub(super) fn heartbeat_owning(
     epoch: i32,
     [active, standby]: &[TaskSet; 2],
 ) -> StreamsGroupHeartbeatRequest {
-    let list = |(id, partition): &(Arc<str>, i32)| TaskIds {
-        subtopology_id: Arc::clone(id),
-        partitions: vec![*partition],
+    let list = |(id, partition): &(Arc<str>, i32)| {
+        TaskIds::default()
+            .with_subtopology_id(text(id))
+            .with_partitions(vec![*partition])
     };
-    StreamsGroupHeartbeatRequest {
-        active_tasks: Some(active.iter().map(list).collect()),
-        standby_tasks: Some(standby.iter().map(list).collect()),
-        warmup_tasks: Some(Vec::new()),
-        ..heartbeat(member, epoch)
-    }
+    heartbeat(member, epoch)
+        .with_active_tasks(Some(active.iter().map(list).collect()))
+        .with_standby_tasks(Some(standby.iter().map(list).collect()))
+        .with_warmup_tasks(Some(Vec::new()))
 }
 
 pub(super) fn join_request(member: &str, process: &str) -> StreamsGroupHeartbeatRequest {
-    StreamsGroupHeartbeatRequest {
-        rebalance_timeout_ms: 15_000,
-        topology: Some(word_count()),
-        process_id: Some(process.into()),
-        ..heartbeat_owning(member, 0, &Default::default())
-    }
+    heartbeat_owning(member, 0, &Default::default())
+        .with_rebalance_timeout_ms(15_000)
+        .with_topology(Some(word_count()))
+        .with_process_id(Some(text(process)))
 }
 
 /// The active and standby tasks in a response, if it has an assignment.
 pub(super) fn assignment(response: &StreamsGroupHeartbeatResponse) -> Option<[TaskSet; 2]> {
-    let set = |lists: &Vec<TaskIds>| {
+    let set = |lists: &Vec<streams_group_heartbeat_response::TaskIds>| {
         let tasks = lists.iter().map(|it| (&it.subtopology_id, &it.partitions));
-        let tasks = tasks.flat_map(|(id, partitions)| partitions.iter().map(|&it| (Arc::clone(id), it)));
+        let tasks = tasks.flat_map(|(id, partitions)| partitions.iter().map(|&it| (Arc::<str>::from(id.as_str()), it)));
         tasks.collect()
     };
     Some([
@@ -98,7 +86,7 @@ pub(super) fn statuses(response: &StreamsGroupHeartbeatResponse) -> Vec<i8> {
 }
 
 pub(super) fn describe(shard: &Shard) -> DescribedGroup {
-    shard.describe_streams_group(&GROUP.into())
+    shard.describe_streams_group(GROUP, false)
 }
 
 pub(super) fn submit(shard: &mut Shard, token: Token, request: &StreamsGroupHeartbeatRequest, now: Now) {

@@ -1,10 +1,13 @@
 //! Streams group scenarios. The comparison with Kafka's responses is in `compat-tests`.
 
-use client::streams::*;
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::streams_group_heartbeat_request::{CopartitionGroup, Endpoint, Subtopology};
+use kafka_protocol::messages::streams_group_heartbeat_response::EndpointToPartitions;
+use kafka_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
 use super::rig::*;
-use crate::group::tests::harness::{GROUP, code};
+use crate::group::streams::status_code;
+use crate::group::tests::harness::{GROUP, code, topic_name};
 use crate::group::*;
 
 fn with_topology(change: impl FnOnce(&mut Vec<Subtopology>)) -> StreamsGroupHeartbeatRequest {
@@ -21,14 +24,14 @@ fn counts(response: &StreamsGroupHeartbeatResponse) -> Option<[usize; 2]> {
 fn group_is_ready_only_with_all_topics_correctly_partitioned() {
     let mut rig = Rig::with(|_| {});
     let response = rig.send(&join_request("a", "one"));
-    assert_eq!(statuses(&response), [Status::MISSING_SOURCE_TOPICS]);
+    assert_eq!(statuses(&response), [status_code::MISSING_SOURCE_TOPICS]);
     assert_eq!(
         (response.heartbeat_interval_ms, rig.create_missing_topics()),
         (5_000, vec![])
     );
     rig.topics.grow("lines", 3);
     let response = rig.confirm(&response);
-    assert_eq!(statuses(&response), [Status::MISSING_INTERNAL_TOPICS]);
+    assert_eq!(statuses(&response), [status_code::MISSING_INTERNAL_TOPICS]);
 
     let Rig { harness, .. } = &mut rig;
     assert_eq!(harness.shard.take_missing_topics(GROUP, harness.now).len(), 2);
@@ -44,7 +47,7 @@ fn group_is_ready_only_with_all_topics_correctly_partitioned() {
 
     rig.topics.grow("lines", 1);
     let response = rig.confirm(&response);
-    assert_eq!(statuses(&response), [Status::INCORRECTLY_PARTITIONED_TOPICS]);
+    assert_eq!(statuses(&response), [status_code::INCORRECTLY_PARTITIONED_TOPICS]);
     assert_eq!(counts(&response), Some([0, 0]));
 }
 
@@ -52,18 +55,18 @@ fn group_is_ready_only_with_all_topics_correctly_partitioned() {
 fn repartition_topic_matches_copartitioned_source() {
     let joined = |fixed| {
         with_topology(|parts| {
-            parts[0].source_topics = vec!["table".into()];
+            parts[0].source_topics = vec![topic_name("table")];
             parts[0].repartition_source_topics[0].partitions = fixed;
-            parts[0].copartition_groups = vec![CopartitionGroup {
-                source_topics: vec![0],
-                repartition_source_topics: vec![0],
-                ..CopartitionGroup::default()
-            }];
+            parts[0].copartition_groups = vec![
+                CopartitionGroup::default()
+                    .with_source_topics(vec![0])
+                    .with_repartition_source_topics(vec![0]),
+            ];
         })
     };
     for (fixed, status) in [
-        (0, Status::MISSING_INTERNAL_TOPICS),
-        (4, Status::INCORRECTLY_PARTITIONED_TOPICS),
+        (0, status_code::MISSING_INTERNAL_TOPICS),
+        (4, status_code::INCORRECTLY_PARTITIONED_TOPICS),
     ] {
         let mut rig = Rig::with(|_| {});
         rig.topics.grow("lines", 2);
@@ -77,16 +80,16 @@ fn repartition_topic_matches_copartitioned_source() {
 #[test]
 fn resolves_long_repartition_chain_and_rejects_cycle() {
     const LINKS: usize = 2_000;
-    let link = |number: usize| Subtopology {
-        subtopology_id: number.to_string().into(),
-        repartition_source_topics: vec![internal(&format!("r{}", number + 1))],
-        repartition_sink_topics: vec![format!("r{number}").into()],
-        ..Subtopology::default()
+    let link = |number: usize| {
+        Subtopology::default()
+            .with_subtopology_id(number.to_string().into())
+            .with_repartition_source_topics(vec![internal(&format!("r{}", number + 1))])
+            .with_repartition_sink_topics(vec![topic_name(&format!("r{number}"))])
     };
     let mut rig = Rig::ready();
     let looped = with_topology(|parts| {
         *parts = (0..LINKS).map(link).collect();
-        parts[0].repartition_sink_topics = vec![format!("r{LINKS}").into()];
+        parts[0].repartition_sink_topics = vec![topic_name(&format!("r{LINKS}"))];
     });
     assert_eq!(
         rig.send(&looped).error_code,
@@ -96,7 +99,7 @@ fn resolves_long_repartition_chain_and_rejects_cycle() {
     rig.send(&with_topology(|parts| {
         *parts = (0..=LINKS).map(link).collect();
         parts[LINKS].repartition_source_topics.clear();
-        parts[LINKS].source_topics = vec!["lines".into()];
+        parts[LINKS].source_topics = vec![topic_name("lines")];
     }));
     let missing = rig.harness.shard.take_missing_topics(GROUP, rig.harness.now);
     assert!(missing.len() == LINKS && missing.iter().all(|it| it.num_partitions == 2));
@@ -109,7 +112,7 @@ fn members_joining_within_initial_delay_are_assigned_together() {
     rig.set("streams.num.standby.replicas", "1");
     for (member, process) in [("a", "one"), ("b", "two")] {
         let response = rig.send(&join_request(member, process));
-        assert_eq!(statuses(&response), [Status::ASSIGNMENT_DELAYED]);
+        assert_eq!(statuses(&response), [status_code::ASSIGNMENT_DELAYED]);
         assert_eq!((response.member_epoch, response.heartbeat_interval_ms), (1, 500));
         rig.harness.advance(1_500);
     }
@@ -165,16 +168,12 @@ fn commit_with_old_epoch_requires_tasks_owned_since_that_epoch() {
 #[test]
 fn members_receive_endpoint_to_partition_mapping() {
     let mut rig = Rig::ready();
-    let with_endpoint = |member: &str, port| StreamsGroupHeartbeatRequest {
-        user_endpoint: Some(Endpoint { host: "h".into(), port }),
-        ..join_request(member, member)
+    let with_endpoint = |member: &str, port| {
+        join_request(member, member).with_user_endpoint(Some(Endpoint::default().with_host("h".into()).with_port(port)))
     };
     let endpoints = |rig: &mut Rig, known: i32| {
-        let response = rig.send(&StreamsGroupHeartbeatRequest {
-            endpoint_information_epoch: known,
-            ..heartbeat("a", 2)
-        });
-        let ports = |all: Vec<EndpointPartitions>| all.iter().map(|it| it.user_endpoint.port).collect::<Vec<_>>();
+        let response = rig.send(&heartbeat("a", 2).with_endpoint_information_epoch(known));
+        let ports = |all: Vec<EndpointToPartitions>| all.iter().map(|it| it.user_endpoint.port).collect::<Vec<_>>();
         (
             response.endpoint_information_epoch,
             response.partitions_by_user_endpoint.map(ports),
@@ -185,7 +184,7 @@ fn members_receive_endpoint_to_partition_mapping() {
     let topics = first[0]
         .active_partitions
         .iter()
-        .map(|it| (&*it.topic, &it.partitions[..]));
+        .map(|it| (it.topic.as_str(), &it.partitions[..]));
     assert!(topics.eq([("lines", &[0, 1][..]), ("words", &[0, 1])]));
     assert_eq!(endpoints(&mut rig, 0), (0, None));
     rig.send(&with_endpoint("b", 2));
@@ -206,11 +205,11 @@ fn shutdown_request_persists_until_group_is_empty() {
     let mut rig = Rig::ready();
     rig.send(&join_request("a", "one"));
     rig.send(&join_request("b", "two"));
-    rig.send(&StreamsGroupHeartbeatRequest {
-        shutdown_application: true,
-        ..heartbeat("a", -1)
-    });
-    assert_eq!(statuses(&rig.send(&heartbeat("b", 3))), [Status::SHUTDOWN_APPLICATION]);
+    rig.send(&heartbeat("a", -1).with_shutdown_application(true));
+    assert_eq!(
+        statuses(&rig.send(&heartbeat("b", 3))),
+        [status_code::SHUTDOWN_APPLICATION]
+    );
     rig.send(&heartbeat("b", -1));
     assert_eq!(statuses(&rig.send(&join_request("c", "one"))), [0; 0]);
 }
@@ -218,7 +217,8 @@ fn shutdown_request_persists_until_group_is_empty() {
 #[test]
 fn memory_limits_apply_to_topologies_members_and_tasks() {
     let refused = code(ResponseError::PolicyViolation);
-    let wide = with_topology(|parts| parts[0].source_topics = (0..200).map(|it| format!("t{it}").into()).collect());
+    let wide =
+        with_topology(|parts| parts[0].source_topics = (0..200).map(|it| topic_name(&format!("t{it}"))).collect());
     let mut rig = Rig::with(|config| config.offset_memory = OffsetMemory::new(10_000));
     assert_eq!(rig.send(&wide).error_code, refused);
 
@@ -229,7 +229,7 @@ fn memory_limits_apply_to_topologies_members_and_tasks() {
         rig.topics.grow(name, 100);
     }
     let response = rig.send(&join_request("a", "one"));
-    assert_eq!(statuses(&response), [Status::ASSIGNMENT_DELAYED]);
+    assert_eq!(statuses(&response), [status_code::ASSIGNMENT_DELAYED]);
     let taken = (0..100).take_while(|it| rig.send(&join_request(&it.to_string(), "one")).error_code == 0);
     assert!((5..20).contains(&taken.count()));
     rig.harness.advance(45_000);
@@ -279,7 +279,7 @@ fn rejects_overlong_subtopology_id_and_endpoint_host() {
             is_refused.then_some(ResponseError::StreamsInvalidTopology)
         );
         let (mut request, host) = (join_request("a", "one"), "h".repeat(255 + more).into());
-        request.user_endpoint = Some(Endpoint { host, port: 80 });
+        request.user_endpoint = Some(Endpoint::default().with_host(host).with_port(80));
         assert_eq!(refusal(&request), is_refused.then_some(ResponseError::InvalidRequest));
     }
 }

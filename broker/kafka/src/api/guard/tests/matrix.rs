@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-use client::streams::{StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::Request as CodecRequest;
 use security::acl::Operation::*;
@@ -312,35 +311,23 @@ async fn groups(m: &mut Matrix<'_>) {
         })
     })
     .await;
-    let describe = StreamsGroupDescribeRequest {
-        group_ids: vec!["g".into()],
-        include_authorized_operations: false,
-    };
+    let describe = StreamsGroupDescribeRequest::default().with_group_ids(vec![group()]);
     m.check(&[DESCRIBE_GROUP], |_| describe.clone()).await;
-    let part = client::streams::Subtopology {
-        subtopology_id: "0".into(),
-        source_topics: vec!["t".into()],
-        ..Default::default()
-    };
-    let heartbeat = StreamsGroupHeartbeatRequest {
-        group_id: "g".into(),
-        member_id: "m".into(),
-        process_id: Some("p".into()),
-        rebalance_timeout_ms: 1_000,
-        topology: Some(client::streams::Topology {
-            epoch: 0,
-            subtopologies: vec![part],
-        }),
-        active_tasks: Some(Vec::new()),
-        standby_tasks: Some(Vec::new()),
-        warmup_tasks: Some(Vec::new()),
-        ..Default::default()
-    };
+    use streams_group_heartbeat_request::{Subtopology, Topology};
+    let part = Subtopology::default()
+        .with_subtopology_id("0".into())
+        .with_source_topics(vec![name("t")]);
+    let heartbeat = StreamsGroupHeartbeatRequest::default()
+        .with_group_id(group())
+        .with_member_id("m".into())
+        .with_process_id(Some("p".into()))
+        .with_rebalance_timeout_ms(1_000)
+        .with_topology(Some(Topology::default().with_epoch(0).with_subtopologies(vec![part])))
+        .with_active_tasks(Some(Vec::new()))
+        .with_standby_tasks(Some(Vec::new()))
+        .with_warmup_tasks(Some(Vec::new()));
     m.check(&[READ_GROUP, DESCRIBE_TOPIC], |_| heartbeat.clone()).await;
-    let update = client::streams::TopologyDescriptionUpdateRequest {
-        group_id: "g".into(),
-        ..Default::default()
-    };
+    let update = StreamsGroupTopologyDescriptionUpdateRequest::default().with_group_id(group());
     m.check(&[READ_GROUP], |_| update.clone()).await;
 }
 

@@ -1,7 +1,9 @@
-//! Writes the protocol's primitive types.
+//! Writes primitive types.
 
 use bytes::{BufMut, BytesMut};
 use uuid::Uuid;
+
+use super::MAX_STRING_LEN;
 
 /// Appends fields to a message.
 #[derive(Debug)]
@@ -12,35 +14,42 @@ pub struct Writer {
 
 impl Writer {
     /// Appends to `bytes`. `flexible`: compact types and tagged fields (KIP-482).
+    #[inline]
     pub fn new(bytes: BytesMut, flexible: bool) -> Self {
         Self { bytes, flexible }
     }
 
+    #[inline]
     pub fn i8(&mut self, value: i8) {
         self.bytes.put_i8(value);
     }
 
     /// A big-endian 16-bit integer.
+    #[inline]
     pub fn i16(&mut self, value: i16) {
         self.bytes.put_i16(value);
     }
 
     /// A big-endian 32-bit integer.
+    #[inline]
     pub fn i32(&mut self, value: i32) {
         self.bytes.put_i32(value);
     }
 
     /// A big-endian 64-bit integer.
+    #[inline]
     pub fn i64(&mut self, value: i64) {
         self.bytes.put_i64(value);
     }
 
     /// A UUID: 16 bytes.
+    #[inline]
     pub fn uuid(&mut self, value: Uuid) {
         self.bytes.put_slice(value.as_bytes());
     }
 
     /// An unsigned varint.
+    #[inline]
     pub fn unsigned_varint(&mut self, mut value: u32) {
         while value >= 0x80 {
             self.bytes.put_u8(value as u8 | 0x80);
@@ -50,6 +59,7 @@ impl Writer {
     }
 
     /// The length of bytes, or the count of an array; the caller has checked that it is below `i32::MAX`.
+    #[inline]
     pub fn length(&mut self, length: usize) {
         debug_assert!(length < i32::MAX as usize);
         if self.flexible {
@@ -86,7 +96,12 @@ impl Writer {
         });
     }
 
+    pub fn i32_array(&mut self, values: &[i32]) {
+        self.array(values.iter().copied(), Self::i32);
+    }
+
     /// Writes a null array.
+    #[inline]
     pub fn null_array(&mut self) {
         if self.flexible {
             self.bytes.put_u8(0);
@@ -96,8 +111,9 @@ impl Writer {
     }
 
     /// Writes a string, truncated at a character boundary to the protocol's maximum of 32,767 bytes.
+    #[inline]
     pub fn string(&mut self, value: &str) {
-        let end = value.floor_char_boundary(i16::MAX as usize);
+        let end = value.floor_char_boundary(MAX_STRING_LEN);
         if self.flexible {
             self.unsigned_varint(end as u32 + 1);
         } else {
@@ -107,6 +123,7 @@ impl Writer {
     }
 
     /// A string or null.
+    #[inline]
     pub fn nullable_string(&mut self, value: Option<&str>) {
         match value {
             Some(value) => self.string(value),
@@ -144,6 +161,7 @@ impl Writer {
     }
 
     /// Writes an empty tagged field section, if the version is flexible.
+    #[inline]
     pub fn no_tagged_fields(&mut self) {
         if self.flexible {
             self.bytes.put_u8(0);
