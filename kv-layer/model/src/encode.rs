@@ -21,7 +21,7 @@ use std::ops::Range;
 use twox_hash::XxHash3_128;
 
 use crate::index::intersect;
-use crate::{ExtendedTest, Found, Test, Value, instant};
+use crate::{Found, Test, Value, instant};
 
 /// Length in bytes of the prefix by which an index sorts a string.
 const TEXT_SORTED: usize = 256;
@@ -127,14 +127,12 @@ pub fn ranges(test: &Test) -> Vec<Range<Vec<u8>>> {
         }
         Test::IsNull => vec![beginning_with(vec![TAG_NULL])],
         Test::StartsWith(prefix) => vec![prefix_range(prefix)],
-        Test::Contains(_) | Test::Matches(_) => match test.extended() {
-            None => vec![prefix_range("")],
-            Some(ExtendedTest::Like(pattern)) => vec![prefix_range(pattern.prefix())],
-            Some(ExtendedTest::Between(low, high)) => intersect(
-                &comparison_ranges(low, false, true),
-                &comparison_ranges(high, true, true),
-            ),
-        },
+        Test::Contains(_) | Test::Matches(_) => vec![prefix_range("")],
+        Test::Like(pattern) => vec![prefix_range(pattern.prefix())],
+        Test::Between(low, high) => intersect(
+            &comparison_ranges(low, false, true),
+            &comparison_ranges(high, true, true),
+        ),
         Test::Lt(value) => comparison_ranges(value, true, false),
         Test::Lte(value) => comparison_ranges(value, true, true),
         Test::Gt(value) => comparison_ranges(value, false, false),

@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use crate::columns::Columns;
 use crate::condition::{Lexer, QuotedTest};
-use crate::{Condition, Error, ExtendedTest, FieldPath, Found, Picker, Result, Test, Value, encode};
+use crate::{Condition, Error, FieldPath, Found, Picker, Result, Test, Value, encode};
 
 /// Maximum number of index entries for one row. A row whose arrays would produce more is instead a candidate in every
 /// lookup.
@@ -373,10 +373,9 @@ fn collect_conjuncts<'c>(condition: &'c Condition, tests: &mut Vec<(&'c FieldPat
 
 /// Whether a test can narrow an index scan. A substring search has to read every string.
 fn is_indexable(test: &Test) -> bool {
-    match test.extended() {
-        Some(ExtendedTest::Like(pattern)) => !pattern.prefix().is_empty(),
-        Some(ExtendedTest::Between(..)) => true,
-        None => !matches!(test, Test::Contains(_) | Test::Matches(_)),
+    match test {
+        Test::Like(pattern) => !pattern.prefix().is_empty(),
+        _ => !matches!(test, Test::Contains(_) | Test::Matches(_)),
     }
 }
 

@@ -40,7 +40,7 @@ mod watch_filter;
 mod watch_group;
 
 pub use aggregate::{Groups, Measure, Sample, Summary};
-pub use condition::{Condition, ExtendedTest, FieldPath, Filter, Found, Number, Pattern, Picker, Test, Value};
+pub use condition::{Condition, FieldPath, Filter, Found, Number, Pattern, Picker, Test, Value};
 pub use cursor::Cursor;
 pub use error::{Error, Result};
 pub use full_text::{Counts, Relevance, SearchTerms, TermStatistics, WORDS_VERSION, Weights, Words, each_word};
@@ -49,7 +49,7 @@ pub use key::{KEY_LIMIT, KeyFormat};
 pub use key_fields::{AsStored, KeyFields, by_key_at_last};
 pub use merge_patch::{merge, with_unknown};
 pub use order::Order;
-pub use partitioner::{KeyPartitioner, Partitioner};
+pub use partitioner::KeyPartitioner;
 pub use projection::{Column, RawFields, Select};
 pub use query::{Find, Matcher, Page, PredicateRead, QuerySnapshot, Shape};
 pub use rank::{Rank, Ranking};

@@ -24,11 +24,14 @@ impl KeyPartitioner {
 
     /// Returns the key's partition. A partition count below 1 is treated as 1.
     pub fn partition(self, key: &[u8], partitions: i32) -> i32 {
+        let partitions = partitions.max(1);
         match self {
-            Self::Murmur2 => Partitioner::Murmur2.partition(key, partitions),
-            Self::Crc32 => Partitioner::Crc32.partition(key, partitions),
+            // Kafka drops the sign bit; it does not take the absolute value.
+            Self::Murmur2 => (murmur2(key) & i32::MAX) % partitions,
+            // Less than `partitions`, so it fits.
+            Self::Crc32 => (i64::from(crc32fast::hash(key)) % i64::from(partitions)) as i32,
             // sarama takes the absolute value of the signed remainder; it does not drop the sign bit.
-            Self::Fnv1a => (fnv1a(key) % partitions.max(1)).abs(),
+            Self::Fnv1a => (fnv1a(key) % partitions).abs(),
         }
     }
 
@@ -74,29 +77,6 @@ impl FromStr for KeyPartitioner {
     }
 }
 
-/// The first two variants of [`KeyPartitioner`]. This enum is exhaustive, so adding variants would break its users.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub enum Partitioner {
-    /// `murmur2`: the default of the Java client, franz-go and kafka-python.
-    #[default]
-    Murmur2,
-    /// `crc32`: the default of librdkafka and the clients built on it.
-    Crc32,
-}
-
-impl Partitioner {
-    /// Returns the key's partition. A partition count below 1 is treated as 1.
-    pub fn partition(self, key: &[u8], partitions: i32) -> i32 {
-        let partitions = partitions.max(1);
-        match self {
-            // Kafka drops the sign bit; it does not take the absolute value.
-            Partitioner::Murmur2 => (murmur2(key) & i32::MAX) % partitions,
-            // Less than `partitions`, so it fits.
-            Partitioner::Crc32 => (i64::from(crc32fast::hash(key)) % i64::from(partitions)) as i32,
-        }
-    }
-}
-
 /// FNV-1a with 32 bits.
 fn fnv1a(key: &[u8]) -> i32 {
     const OFFSET_BASIS: u32 = 0x811C_9DC5;
@@ -122,27 +102,6 @@ fn murmur2(key: &[u8]) -> i32 {
     }
     hash = (hash ^ hash >> 13).wrapping_mul(FACTOR);
     (hash ^ hash >> 15) as i32
-}
-
-impl fmt::Display for Partitioner {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Partitioner::Murmur2 => "murmur2",
-            Partitioner::Crc32 => "crc32",
-        })
-    }
-}
-
-impl FromStr for Partitioner {
-    type Err = Error;
-
-    fn from_str(text: &str) -> Result<Self> {
-        match text {
-            "murmur2" => Ok(Partitioner::Murmur2),
-            "crc32" => Ok(Partitioner::Crc32),
-            _ => bail!("kv.partitioner must be murmur2 or crc32, not '{text}'"),
-        }
-    }
 }
 
 #[cfg(test)]
@@ -178,17 +137,17 @@ mod tests {
     #[test]
     fn maps_keys_to_expected_partitions() {
         // The hashes are 479470107 and -973932308, whose sign bit is dropped.
-        assert_eq!(Partitioner::Murmur2.partition(b"abc", 100), 7);
-        assert_eq!(Partitioner::Murmur2.partition(b"21", 1000), 340);
+        assert_eq!(KeyPartitioner::Murmur2.partition(b"abc", 100), 7);
+        assert_eq!(KeyPartitioner::Murmur2.partition(b"21", 1000), 340);
         // The check value of CRC-32 is 0xCBF43926, 3421780262.
-        assert_eq!(Partitioner::Crc32.partition(b"123456789", 1000), 262);
-        for partitioner in [Partitioner::Murmur2, Partitioner::Crc32] {
+        assert_eq!(KeyPartitioner::Crc32.partition(b"123456789", 1000), 262);
+        for partitioner in [KeyPartitioner::Murmur2, KeyPartitioner::Crc32] {
             assert_eq!(
                 (partitioner.partition(b"abc", 1), partitioner.partition(b"abc", 0)),
                 (0, 0)
             );
             assert_eq!(partitioner.to_string().parse(), Ok(partitioner));
         }
-        assert!("Murmur2".parse::<Partitioner>().is_err());
+        assert!("Murmur2".parse::<KeyPartitioner>().is_err());
     }
 }

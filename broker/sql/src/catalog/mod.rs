@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use model::Partitioner;
+use model::KeyPartitioner;
 use tokio::sync::OnceCell;
 use values::{Type, Value};
 
@@ -147,7 +147,7 @@ impl Catalog {
             }
             topics.sort_by(|one, other| one.name.cmp(&other.name));
             for topic in topics {
-                let oid = FIRST_OID + i64::from(Partitioner::Murmur2.partition(topic.name.as_bytes(), OID_COUNT));
+                let oid = FIRST_OID + i64::from(KeyPartitioner::Murmur2.partition(topic.name.as_bytes(), OID_COUNT));
                 classes.add(oid, PUBLIC, topic.name.clone(), ClassKind::Topic(topic));
             }
             classes

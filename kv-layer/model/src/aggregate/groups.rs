@@ -45,15 +45,11 @@ type PartialGroup = (Vec<String>, u64, Vec<PartialAggregate>);
 impl<'s> Groups<'s> {
     /// Creates an empty aggregation.
     pub fn new(summary: &'s Summary) -> Self {
-        Groups::filtered(summary, &Condition::All)
+        Groups::typed(summary, &Condition::All, &Columns::default())
     }
 
-    /// Like [`Groups::new`], but ignores rows that do not match `condition`. Each row is parsed once for both.
-    pub fn filtered(summary: &'s Summary, condition: &Condition) -> Self {
-        Groups::typed(summary, condition, &Columns::default())
-    }
-
-    /// Like [`Groups::filtered`], but groups and aggregates by declared types. `condition` is used as it is.
+    /// Groups and aggregates by declared types, and ignores rows that do not match `condition`, which must be bound to them.
+    /// Each row is parsed once for both.
     pub fn typed(summary: &'s Summary, condition: &Condition, declared: &Columns) -> Self {
         let grouped = summary.group.iter().map(|column| Input::new(column, None, declared));
         let measured = summary.measures();

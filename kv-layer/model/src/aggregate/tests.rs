@@ -167,7 +167,7 @@ proptest! {
             *summary.measured_mut(measure) = Column::parse("n").unwrap();
         }
         let rows: Vec<_> = rows.into_iter().enumerate().map(|(key, value)| row(key, value)).collect();
-        let (mut expected, mut found) = (Groups::new(&summary), Groups::filtered(&summary, &condition));
+        let (mut expected, mut found) = (Groups::new(&summary), Groups::typed(&summary, &condition, &Default::default()));
         let mut matching = rows.iter().filter(|row| condition.holds(&row.value).unwrap());
         prop_assert_eq!(
             found.add_valid(rows.iter().map(|row| (&row.key[..], &row.value[..]))),

@@ -4,7 +4,7 @@
 
 use std::fmt::{self, Write};
 
-use super::{Condition, ExtendedTest, FieldPath, Test, Value};
+use super::{Condition, FieldPath, Test, Value};
 
 /// Precedence levels. A condition is parenthesized if its level is lower than its context requires.
 const OR_PRECEDENCE: u8 = 0;
@@ -101,16 +101,12 @@ impl Writer<'_> {
                 self.write_value_list(values)
             }
             Test::StartsWith(text) => self.write_comparison(format_args!("{field} {not}starts with"), &text[..].into()),
-            Test::Matches(words) => match words.extended_test() {
-                None => self.write_comparison(format_args!("{field} {not}matches"), &words.text().into()),
-                Some(ExtendedTest::Like(pattern)) => {
-                    self.write_comparison(format_args!("{field} {not}like"), &pattern.text().into())
-                }
-                Some(ExtendedTest::Between(low, high)) => {
-                    self.write_comparison(format_args!("{field} {not}between"), low)?;
-                    self.write_comparison(format_args!(" and"), high)
-                }
-            },
+            Test::Matches(words) => self.write_comparison(format_args!("{field} {not}matches"), &words.text().into()),
+            Test::Like(pattern) => self.write_comparison(format_args!("{field} {not}like"), &pattern.text().into()),
+            Test::Between(low, high) => {
+                self.write_comparison(format_args!("{field} {not}between"), low)?;
+                self.write_comparison(format_args!(" and"), high)
+            }
             Test::Contains(text) => self.write_comparison(format_args!("{field} {not}contains"), &text[..].into()),
         }
     }

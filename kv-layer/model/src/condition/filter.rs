@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use super::{Condition, ExtendedTest, FieldPath, Found, Picker, QuotedTest, Test, Value};
+use super::{Condition, FieldPath, Found, Picker, QuotedTest, Test, Value};
 use crate::typed::TypedTest;
 use crate::{Error, Result, instant};
 
@@ -112,7 +112,7 @@ fn compile(condition: &Condition, fields: &[&FieldPath]) -> CompiledCondition {
             if let Some(typed) = TypedTest::new(field, test) {
                 return CompiledCondition::Typed(slot, Box::new(typed));
             }
-            let plain = match field.has_lists() && !test.is_full_text() {
+            let plain = match field.has_lists() && !matches!(test, Test::Matches(_)) {
                 true => CompiledCondition::AnyElement(slot, prepare_operands(test.clone())),
                 false => CompiledCondition::Test(slot, prepare_operands(test.clone())),
             };
@@ -200,8 +200,10 @@ fn has_wrong_type(test: &Test, found: &Found<'_>) -> bool {
     let is_unordered =
         |bound: &Value| !matches!(found, Found::Null) && found.type_rank() != Found::from(bound).type_rank();
     match test {
-        Test::Lt(bound) | Test::Lte(bound) | Test::Gt(bound) | Test::Gte(bound) => is_unordered(bound),
-        _ => matches!(test.extended(), Some(ExtendedTest::Between(low, _)) if is_unordered(low)),
+        Test::Lt(bound) | Test::Lte(bound) | Test::Gt(bound) | Test::Gte(bound) | Test::Between(bound, _) => {
+            is_unordered(bound)
+        }
+        _ => false,
     }
 }
 
@@ -220,10 +222,8 @@ pub(crate) fn prepare_operands(test: Test) -> Test {
         Test::Lte(value) => Test::Lte(bound(&value)),
         Test::Gt(value) => Test::Gt(bound(&value)),
         Test::Gte(value) => Test::Gte(bound(&value)),
-        test => match test.extended() {
-            Some(ExtendedTest::Between(low, high)) => ExtendedTest::Between(bound(low), bound(high)).into(),
-            _ => test,
-        },
+        Test::Between(low, high) => Test::Between(bound(&low), bound(&high)),
+        test => test,
     }
 }
 
@@ -250,10 +250,11 @@ pub(crate) fn satisfies_predicate(test: &Test, found: &Found<'_>) -> bool {
             Found::List(elements) => elements.contains(&Found::Text(part.into())),
             _ => false,
         },
-        Test::Matches(words) => match words.extended_test() {
-            Some(test) => test.passes(found),
-            None => words.matches(found),
-        },
+        Test::Between(low, high) => {
+            compared(low).is_some_and(Ordering::is_ge) && compared(high).is_some_and(Ordering::is_le)
+        }
+        Test::Like(pattern) => matches!(found, Found::Text(text) if pattern.matches(text)),
+        Test::Matches(words) => words.matches(found),
         Test::Has(value) => matches!(found, Found::List(elements) if elements.iter().any(|one| equal(one, value))),
     }
 }

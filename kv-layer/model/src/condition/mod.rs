@@ -16,7 +16,6 @@
 
 mod decimal;
 mod display;
-mod extended;
 mod extract;
 mod field;
 mod filter;
@@ -34,7 +33,6 @@ mod tests;
 
 use std::ops::{BitAnd, BitOr, Not};
 
-pub use extended::ExtendedTest;
 pub use extract::{Found, Picker};
 pub(crate) use extract::{json_text, parse_value};
 pub use field::FieldPath;
@@ -83,18 +81,21 @@ pub enum Test {
     Gt(Value),
     /// `field >= value`
     Gte(Value),
+    /// `field between low and high`, inclusive.
+    Between(Value, Value),
     /// `field in (values)`
     OneOf(Vec<Value>),
     /// The field is missing or `null`.
     IsNull,
     /// The field is a string with this prefix.
     StartsWith(String),
+    /// The field is a string that matches the pattern.
+    Like(Pattern),
     /// The field is a string with this substring, or an array with this string as an element.
     Contains(String),
     /// The field is an array that contains the value.
     Has(Value),
-    /// The field is a string, or an array of strings, that contains all of these words. This variant also stores each
-    /// [`ExtendedTest`]: see [`Test::extended`].
+    /// The field is a string, or an array of strings, that contains all of these words.
     Matches(Words),
 }
 
@@ -112,7 +113,7 @@ impl Condition {
     /// Whether the condition contains a `matches` outside any `not`.
     pub(crate) fn has_text_search(&self) -> bool {
         match self {
-            Condition::Test { test, .. } => test.is_full_text(),
+            Condition::Test { test, .. } => matches!(test, Test::Matches(_)),
             Condition::And(parts) | Condition::Or(parts) => parts.iter().any(Condition::has_text_search),
             Condition::All | Condition::Not(_) => false,
         }

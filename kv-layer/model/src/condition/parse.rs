@@ -16,7 +16,7 @@
 
 use std::str::FromStr;
 
-use super::{Condition, ExtendedTest, Lexer, Pattern, Test, Value};
+use super::{Condition, Lexer, Pattern, Test, Value};
 use crate::full_text::{MAX_MATCH_CLAUSES, MAX_SEARCH_BYTES};
 use crate::{Error, Result, Words, json};
 
@@ -196,12 +196,12 @@ impl<'t> Parser<'t> {
             return Ok((Test::Matches(self.parse_search_words()?), negated));
         }
         if self.lexer.consume_keyword("like") {
-            return Ok((ExtendedTest::Like(self.parse_like_pattern()?).into(), negated));
+            return Ok((Test::Like(self.parse_like_pattern()?), negated));
         }
         if self.lexer.consume_keyword("between") {
             let low = self.parse_value()?;
             self.lexer.expect_keyword("and", "'and' and an upper bound")?;
-            return Ok((ExtendedTest::Between(low, self.parse_value()?).into(), negated));
+            return Ok((Test::Between(low, self.parse_value()?), negated));
         }
         if self.lexer.consume_keyword("starts") {
             self.lexer.expect_keyword("with", "'with'")?;

@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use super::{ExtendedTest, FieldPath, Found, Number, Test, Value, prepare_operands, satisfies_predicate};
+use super::{FieldPath, Found, Number, Test, Value, prepare_operands, satisfies_predicate};
 use crate::encode;
 
 /// A test that ignores the quotes around numbers and booleans.
@@ -83,10 +83,8 @@ fn operands(test: &Test) -> Vec<&Value> {
     match test {
         Test::Eq(it) | Test::Has(it) | Test::Lt(it) | Test::Lte(it) | Test::Gt(it) | Test::Gte(it) => vec![it],
         Test::OneOf(values) => values.iter().collect(),
-        _ => match test.extended() {
-            Some(ExtendedTest::Between(low, high)) => vec![low, high],
-            _ => Vec::new(),
-        },
+        Test::Between(low, high) => vec![low, high],
+        _ => Vec::new(),
     }
 }
 
@@ -99,10 +97,8 @@ fn element_test(test: &Test, convert: impl Fn(&Value) -> Value) -> Test {
         Test::Gt(it) => Test::Gt(convert(it)),
         Test::Gte(it) => Test::Gte(convert(it)),
         Test::OneOf(values) => Test::OneOf(values.iter().map(&convert).collect()),
-        _ => match test.extended() {
-            Some(ExtendedTest::Between(low, high)) => ExtendedTest::Between(convert(low), convert(high)).into(),
-            _ => test.clone(),
-        },
+        Test::Between(low, high) => Test::Between(convert(low), convert(high)),
+        _ => test.clone(),
     })
 }
 

@@ -337,8 +337,8 @@ fn condition() -> impl Strategy<Value = Condition> {
         Just(Test::IsNull),
         any::<String>().prop_map(Test::StartsWith),
         any::<String>().prop_map(Test::Contains),
-        r"([a'%_]|\\.)*".prop_map(|text| Test::from(ExtendedTest::Like(Pattern::new(&text).unwrap()))),
-        (value(), value()).prop_map(|(low, high)| Test::from(ExtendedTest::Between(low, high))),
+        r"([a'%_]|\\.)*".prop_map(|text| Test::Like(Pattern::new(&text).unwrap())),
+        (value(), value()).prop_map(|(low, high)| Test::Between(low, high)),
     ];
     let test = (path, test).prop_map(|(field, test)| Condition::Test { field, test });
     let leaf = prop_oneof![1 => Just(Condition::All), 9 => test];

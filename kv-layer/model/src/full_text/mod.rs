@@ -7,7 +7,7 @@ mod tokenize;
 
 use std::collections::HashMap;
 
-use crate::{ExtendedTest, Found};
+use crate::Found;
 
 pub use relevance::{Counts, Relevance, SearchTerms, TermStatistics, Weights};
 pub use tokenize::{WORDS_VERSION, each_word};
@@ -24,8 +24,6 @@ pub struct Words {
     text: String,
     /// Maps each distinct word to its position in order of first occurrence.
     positions: HashMap<Box<str>, usize>,
-    /// If set, this is not a full-text search, and has no words.
-    extended: Option<Box<ExtendedTest>>,
 }
 
 impl Words {
@@ -39,19 +37,7 @@ impl Words {
         Words {
             text: text.to_owned(),
             positions,
-            extended: None,
         }
-    }
-
-    pub(crate) fn from_extended(test: ExtendedTest) -> Self {
-        Words {
-            extended: Some(Box::new(test)),
-            ..Words::new("")
-        }
-    }
-
-    pub(crate) fn extended_test(&self) -> Option<&ExtendedTest> {
-        self.extended.as_deref()
     }
 
     /// The original search string.

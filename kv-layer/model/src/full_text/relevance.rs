@@ -88,7 +88,7 @@ impl SearchTerms {
             Condition::Test {
                 field,
                 test: Test::Matches(words),
-            } if words.extended_test().is_none() => Some(SearchTerms {
+            } => Some(SearchTerms {
                 field: field.clone(),
                 words: words.first_distinct_words(MAX_SCORED_WORDS),
             }),

@@ -2,7 +2,7 @@
 
 use super::{Collation, stored_value};
 use crate::condition::{prepare_operands, satisfies_predicate};
-use crate::{ExtendedTest, FieldPath, Found, Test, Value};
+use crate::{FieldPath, Found, Test, Value};
 
 /// A compiled test. A value that does not fit the type is compared as it is stored.
 #[derive(Debug, Clone)]
@@ -67,10 +67,8 @@ impl FieldPath {
             Test::Lte(value) => Test::Lte(key(value)?),
             Test::Gt(value) => Test::Gt(key(value)?),
             Test::Gte(value) => Test::Gte(key(value)?),
-            Test::StartsWith(_) | Test::Contains(_) | Test::Matches(_) => match test.extended()? {
-                ExtendedTest::Between(low, high) => ExtendedTest::Between(key(low)?, key(high)?).into(),
-                ExtendedTest::Like(_) => return None,
-            },
+            Test::Between(low, high) => Test::Between(key(low)?, key(high)?),
+            Test::StartsWith(_) | Test::Like(_) | Test::Contains(_) | Test::Matches(_) => return None,
         })
     }
 }

@@ -3,7 +3,7 @@
 //! This is a warning, not an error. Rows have no schema, so a correct query can trigger it too: with an optional field
 //! that no row has yet, or an enum that is a string in some rows and an object in others.
 
-use model::{AsStored, Condition, ExtendedTest, FieldPath, Find, Found, Matcher, Picker, Result, Test, Value, Values};
+use model::{AsStored, Condition, FieldPath, Find, Found, Matcher, Picker, Result, Test, Value, Values};
 
 use super::plan::MAX_FULL_SCAN_ROWS;
 use crate::topic::Topic;
@@ -168,7 +168,7 @@ impl<'f> FieldTypeProbe<'f> {
             (Found::List(elements), _) if elements == &[Found::Other] => {
                 format!("name a field of its elements, as in {field}[].name")
             }
-            (Found::List(_), Some(test)) if test.extended().is_some() => {
+            (Found::List(_), Some(Test::Like(_) | Test::Between(..))) => {
                 format!("write `{field}[]` to test its elements")
             }
             (Found::List(_), _) => format!("use `{field} has VALUE`, with a value of the elements' type"),
@@ -200,13 +200,9 @@ fn is_compatible_type(test: Option<&Test>, found: &Found<'_>) -> bool {
         Some(Test::OneOf(values)) => {
             values.is_empty() || values.iter().any(|it| *it == Value::Null || is_like(found, it))
         }
-        Some(Test::StartsWith(_)) => is_text(found),
-        Some(test @ (Test::Contains(_) | Test::Matches(_))) => match test.extended() {
-            None => is_text(found) || has(&is_text),
-            Some(ExtendedTest::Like(_)) => is_text(found),
-            Some(ExtendedTest::Between(low, high)) => is_single(found) && is_like(found, low) && is_like(found, high),
-            Some(_) => true,
-        },
+        Some(Test::StartsWith(_) | Test::Like(_)) => is_text(found),
+        Some(Test::Contains(_) | Test::Matches(_)) => is_text(found) || has(&is_text),
+        Some(Test::Between(low, high)) => is_single(found) && is_like(found, low) && is_like(found, high),
         Some(Test::Has(value)) => has(&|element| is_like(element, value)),
     }
 }

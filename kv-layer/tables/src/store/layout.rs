@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use model::{KeyFormat, KeyPartitioner, Partitioner, Picker, SkipReason, Values};
+use model::{KeyFormat, KeyPartitioner, Picker, SkipReason, Values};
 use node::metadata::decide::{Refusal, RefusalKind, is_table_config};
 use node::metadata::image::{Image, Overrides, ResourceType};
 
@@ -49,14 +49,6 @@ impl Layout {
             by_schema: uses_schema(overrides),
             partitioner: partitioner.unwrap_or_default(),
             partitions: 1,
-        }
-    }
-
-    /// Use [`Layout::key_partitioner`]: this returns the default for a partitioner that [`Partitioner`] cannot express.
-    pub fn partitioner(&self) -> Partitioner {
-        match self.partitioner {
-            KeyPartitioner::Crc32 => Partitioner::Crc32,
-            _ => Partitioner::Murmur2,
         }
     }
 

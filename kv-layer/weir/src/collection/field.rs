@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 use std::ops::Deref;
 use std::sync::{LazyLock, Mutex};
 
-use model::{Column, Condition, Error, ExtendedTest, FieldPath, Pattern, Result, Test, Value, Words};
+use model::{Column, Condition, Error, FieldPath, Pattern, Result, Test, Value, Words};
 use serde::Serialize;
 
 use super::Where;
@@ -221,7 +221,7 @@ impl<R> Field<R, str> {
     /// Matches if the whole text matches `pattern`, as in SQL: `%` matches any characters, `_` matches one, and a backslash escapes the
     /// next character.
     pub fn like(self, pattern: &str) -> Where<R> {
-        self.build_condition(Pattern::new(pattern).map(|pattern| ExtendedTest::Like(pattern).into()))
+        self.build_condition(Pattern::new(pattern).map(Test::Like))
     }
 
     /// Full-text search: matches if the text has all words of `words`, in any order and case. There is no query syntax, so any input is
