@@ -17,11 +17,6 @@ pub fn status(error: impl Into<ApiError>) -> Status {
     Failure::from(error.into()).into()
 }
 
-/// The status for an HTTP error response.
-pub fn refused(status: u16, body: &[u8]) -> Status {
-    self::status(ApiError::from_json(status, body))
-}
-
 /// A status with an error code of the table API (`reason`) and a message.
 pub fn failed(code: Code, reason: &str, message: &str) -> Status {
     Status::from(Failure {

@@ -90,7 +90,7 @@ pub(crate) fn decode_watch(watch: WatchRequest) -> Result<Decoded> {
         .map(|(name, value)| (name.to_owned(), value.to_vec()));
     let watch = Watch::parse(params.collect()).map_err(status)?;
     let request = Request::Table(parse_table_name(&query.table)?, Operation::Watch(Box::new(watch)));
-    Ok((request, Answer::Lines(Lines::new(query.table, true))))
+    Ok((request, Answer::Lines(Lines { is_watch: true })))
 }
 
 pub(crate) fn decode_find(mut find: FindRequest) -> Result<Decoded> {
@@ -108,7 +108,7 @@ pub(crate) fn decode_find(mut find: FindRequest) -> Result<Decoded> {
         String::new()
     };
     let request = build_search_request(&query, &[("select", &find.select), ("all", "true"), ("limit", &limit)])?;
-    Ok((request, Answer::Lines(Lines::new(query.table, false))))
+    Ok((request, Answer::Lines(Lines { is_watch: false })))
 }
 
 /// The progress of an ordered Find.

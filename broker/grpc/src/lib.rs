@@ -9,7 +9,6 @@ mod commit;
 mod failure;
 mod find;
 mod frame;
-mod http_form;
 mod reply;
 mod write;
 
@@ -23,9 +22,8 @@ mod proto {
 }
 
 pub use call::{Answer, Decoded, Method, decode};
-pub use failure::{failed, refused, status};
+pub use failure::{failed, status};
 pub use frame::{MAX_BYTES, Messages, PIECE_BYTES};
-pub use http_form::Call;
 pub use reply::{Lines, Reply};
 pub use tonic::{Code, Status};
 

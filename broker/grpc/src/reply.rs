@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use model::{KvRow, Revision, Values, WatchEvent};
 use prost::Message;
 use serde_json::value::RawValue;
-use table_api::{ApiError, Chunk, ChunkBuffer, Item, Reply as Typed, TimedRow};
+use table_api::{ApiError, Chunk, Item, Reply as Typed, TimedRow};
 use tonic::{Code, Status};
 
 use crate::failure::{failed, status};
@@ -78,21 +78,10 @@ impl Reply {
 /// Encodes a stream: unordered rows, or the events of a watch.
 #[derive(Debug)]
 pub struct Lines {
-    pub(crate) table: String,
     pub(crate) is_watch: bool,
-    pub(crate) buffer: ChunkBuffer,
 }
 
 impl Lines {
-    pub(crate) fn new(table: String, is_watch: bool) -> Self {
-        let buffer = ChunkBuffer::default();
-        Lines {
-            table,
-            is_watch,
-            buffer,
-        }
-    }
-
     /// The messages for a chunk, and the error that ends the call after them, if any.
     pub fn encode(chunk: Chunk) -> (Messages, Result<()>) {
         let (mut messages, mut rows) = (Messages::default(), Vec::new());
@@ -113,9 +102,9 @@ impl Lines {
 
     /// The result of the call when the stream has ended. A watch never ends with OK.
     pub fn end(&self) -> Result<()> {
-        match !self.is_watch && self.buffer.is_empty() {
-            true => Ok(()),
-            false => Err(self.broken()),
+        match self.is_watch {
+            true => Err(self.broken()),
+            false => Ok(()),
         }
     }
 

@@ -2,6 +2,7 @@ use bytes::{Buf, Bytes};
 use proptest::prelude::*;
 use prost::Message;
 use serde_json::{Value, json};
+use table_api::{ApiError, Chunk, ChunkBuffer};
 
 use crate::proto::*;
 use crate::*;
@@ -18,12 +19,12 @@ const METHODS: [&str; 9] = [
     "Define",
 ];
 
-fn call(method: Method, message: &impl Message) -> Result<Call> {
-    Call::read(method, Messages::of(message).into_pieces().concat().into())
+fn call(method: Method, message: &impl Message) -> Result<Decoded> {
+    decode(method, Messages::of(message).into_pieces().concat().into())
 }
 
-fn body(call: &Call) -> Value {
-    serde_json::from_slice(call.body.as_ref().unwrap()).unwrap()
+fn body((request, _): &Decoded) -> Value {
+    serde_json::from_slice(&request.to_http().1.unwrap()).unwrap()
 }
 
 fn decoded<M: Message + Default>(messages: Messages) -> Vec<M> {
@@ -36,11 +37,13 @@ fn decoded<M: Message + Default>(messages: Messages) -> Vec<M> {
     all
 }
 
-fn respond<M: Message + Default>(call: Call, answer: &Value) -> (Vec<M>, Option<Call>) {
-    let Answer::Whole(reply) = call.answer else {
+fn respond<M: Message + Default>(call: Decoded, answer: &Value) -> (Vec<M>, Option<Decoded>) {
+    let Answer::Whole(reply) = call.1 else {
         panic!("{call:?}")
     };
-    let (messages, next) = reply.read(answer.to_string().as_bytes()).unwrap();
+    let (messages, next) = reply
+        .encode(table_api::Reply::from_json(answer.to_string().as_bytes()).unwrap())
+        .unwrap();
     (decoded(messages), next)
 }
 
@@ -51,7 +54,7 @@ fn users() -> Option<Query> {
     })
 }
 
-fn write(change: row_write::Change) -> Result<Call> {
+fn write(change: row_write::Change) -> Result<Decoded> {
     let writes = vec![RowWrite {
         key: "ana".into(),
         change: Some(change),
@@ -98,7 +101,12 @@ fn json_value_cannot_inject_request_fields() {
     }
     assert!(write(row_write::Change::Delete(false)).is_err());
     let exact = r#"{"b": 1.10, "a": 123456789012345678901234567890}"#;
-    let asked = write(row_write::Change::PutJson(exact.into())).unwrap().body.unwrap();
+    let asked = write(row_write::Change::PutJson(exact.into()))
+        .unwrap()
+        .0
+        .to_http()
+        .1
+        .unwrap();
     assert!(str::from_utf8(&asked).unwrap().contains(exact));
 }
 
@@ -126,10 +134,10 @@ fn field_limit_includes_nested_query_fields() {
     once.extend(query);
     let body = |message: Vec<u8>| Bytes::from([&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat());
     for method in [Method::Find, Method::Summarize, Method::Watch] {
-        let refusal = Call::read(method, body(once.repeat(7))).unwrap_err();
+        let refusal = decode(method, body(once.repeat(7))).unwrap_err();
         assert!(refusal.message().contains("32000 args"), "{refusal}");
     }
-    assert!(Call::read(Method::Find, body(once.repeat(6))).is_ok());
+    assert!(decode(Method::Find, body(once.repeat(6))).is_ok());
 }
 
 #[test]
@@ -160,12 +168,10 @@ fn find_paginates_up_to_the_limit() {
 
 #[test]
 fn interrupted_row_stream_ends_with_error() {
-    let mut lines = Lines::new("users".into(), false);
     let text = b"{\"key\":\"a\",\"revision\":\"0:1\",\"value\":{}}\n{\"error\":\"timeout\",\"message\":\"late\"}\n";
-    let (messages, read) = lines.read(text);
+    let (messages, read) = Lines::encode(Chunk::from_json(text, false));
     assert_eq!(decoded::<FindReply>(messages)[0].rows.len(), 1);
     assert_eq!(read.unwrap_err().code(), Code::DeadlineExceeded);
-    assert!(lines.read(b"{\"key\"").1.is_ok() && lines.end().is_err());
 }
 
 #[test]
@@ -195,8 +201,11 @@ fn read_and_write_of_same_row_become_conditional_write() {
     );
     let exists = |key| {
         asked
-            .answer
-            .refused(412, json!({"error": "exists", "key": key}).to_string().as_bytes())
+            .1
+            .status(ApiError::from_json(
+                412,
+                json!({"error": "exists", "key": key}).to_string().as_bytes(),
+            ))
             .code()
     };
     assert_eq!(
@@ -257,7 +266,10 @@ fn commit_body_matches_released_encoding() {
         r#"{"key":"c","merge":{},"only_if":"00:2","ttl":1.234,"topic":"t"},{"key":"d","add":-1,"topic":"t"},"#,
         r#"{"key":"e","delete":true,"only_if":"present","topic":"t"}]}"#,
     ];
-    assert_eq!(call(Method::Commit, &request).unwrap().body.unwrap(), expected.concat());
+    assert_eq!(
+        call(Method::Commit, &request).unwrap().0.to_http().1.unwrap(),
+        expected.concat()
+    );
 }
 
 #[test]
@@ -265,7 +277,7 @@ fn trailers_stay_small() {
     let key = "é".repeat(8_000);
     let told =
         json!({"error": "conflict", "message": format!("row '{key}': read it again"), "key": key, "current": "0:7"});
-    let status = refused(412, told.to_string().as_bytes());
+    let status = status(ApiError::from_json(412, told.to_string().as_bytes()));
     assert!(status.message().len() < 1_000 && status.message().ends_with("read it again"));
     let trailer = status
         .metadata()
@@ -287,8 +299,8 @@ proptest! {
         let framed = [&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat();
         let query = Query { table: text.clone(), r#where: text.clone(), args: vec![text.clone()], prefix: message.clone().into(), ..Query::default() };
         let commit = CommitRequest { searches: vec![crate::commit::search_token(format!(r#"{{"topic":"t","seen":[],"a":{text}}}"#), "t", &[])], ..CommitRequest::default() };
-        let calls = [Call::read(method, message.into()), Call::read(method, framed.into()), call(Method::Count, &query), call(Method::Commit, &commit)];
-        for call in calls.iter().flatten().filter(|call| call.body.is_some()) {
+        let calls = [decode(method, message.into()), decode(method, framed.into()), call(Method::Count, &query), call(Method::Commit, &commit)];
+        for call in calls.iter().flatten().filter(|call| call.0.to_http().1.is_some()) {
             prop_assert!(body(call).is_object());
         }
     }
@@ -296,8 +308,8 @@ proptest! {
     #[test]
     fn error_event_fails_a_watch_with_a_status_that_is_not_retried(key in "[a-z]{1,8}") {
         let error = model::Error::Decode { key: key.clone(), reason: "revision 0:1: cut off".into() };
-        let text = table_api::Chunk(vec![table_api::Item::Error(error.into())]).into_events();
-        let status = Lines::encode(table_api::Chunk::from_json(&text, true)).1.unwrap_err();
+        let text = Chunk(vec![table_api::Item::Error(error.into())]).into_events();
+        let status = Lines::encode(Chunk::from_json(&text, true)).1.unwrap_err();
         prop_assert_eq!(status.code(), Code::FailedPrecondition);
         let cause = format!("row '{key}': revision 0:1: cut off");
         prop_assert!(status.message().contains(&cause));
@@ -309,14 +321,15 @@ proptest! {
             event: put\nid: 0000-1-0\ndata: {\"key\":\"é\",\"revision\":\"0:1\",\"value\":\"AP8=\"}\n\n\
             event: delete\nid: 0000-2-0\ndata: {\"key\":\"?\",\"keyBytes\":\"/w==\",\"revision\":\"0:2\",\"expired\":true}\n\n\
             event: restart\nid: 0000-3-0\ndata: {}\n\n";
-        let mut lines = Lines::new("users".into(), true);
-        let changes: Vec<Change> = text.as_bytes().chunks(size).flat_map(|piece| decoded(lines.read(piece).0)).collect();
+        let mut buffer = ChunkBuffer::default();
+        let mut read = |piece| Lines::encode(Chunk::from_json(&buffer.push(piece, true), true)).0;
+        let changes: Vec<Change> = text.as_bytes().chunks(size).flat_map(|piece| decoded(read(piece))).collect();
         let told: Vec<_> = changes.iter().map(|change| (change.kind(), &*change.place)).collect();
         use change::Kind::{Expire, Place, Put, Restart};
         prop_assert_eq!(told, [(Place, "0000-0-0"), (Put, "0000-1-0"), (Expire, "0000-2-0"), (Restart, "0000-3-0")]);
         let (put, deleted) = (changes[1].row.clone().unwrap(), changes[2].row.clone().unwrap());
         prop_assert_eq!((&put.key[..], &deleted.key[..]), ("é".as_bytes(), &[0xFF][..]));
         prop_assert_eq!(put.value, Some(crate::proto::row::Value::Data(vec![0, 0xFF].into())));
-        prop_assert_eq!(lines.end().unwrap_err().code(), Code::Unavailable);
+        prop_assert_eq!(Lines { is_watch: true }.end().unwrap_err().code(), Code::Unavailable);
     }
 }

@@ -5,10 +5,11 @@ use std::io::{Read, Write};
 use axum::body::Body;
 use axum::http::Request;
 use bytes::Bytes;
-use grpc::{Answer, Call, Method};
+use grpc::{Answer, Method};
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::{Value, json};
+use table_api::{ApiError, Reply};
 
 use crate::harness::Weir;
 use crate::remote_cluster::start_cluster_with;
@@ -54,7 +55,8 @@ async fn by_grpc(broker: &Weir, method: Method, message: &[u8], key: &str) -> Ou
 
 /// Sends the same request by HTTP, and encodes the response as gRPC.
 fn by_http(broker: &Weir, method: Method, message: &[u8], key: &str) -> Outcome {
-    let Call { path, body, answer } = Call::read(method, framed(message)).unwrap();
+    let (request, answer) = grpc::decode(method, framed(message)).unwrap();
+    let (path, body) = request.to_http();
     let body = String::from_utf8(body.unwrap().into()).unwrap();
     let response = http(
         broker,
@@ -62,9 +64,15 @@ fn by_http(broker: &Weir, method: Method, message: &[u8], key: &str) -> Outcome 
         &[&format!("Idempotency-Key: {key}")],
         &body,
     );
+    let json = response.body.as_bytes();
     match answer {
-        _ if response.status != 200 => Err(answer.refused(response.status, response.body.as_bytes()).code() as i32),
-        Answer::Whole(reply) => Ok(reply.read(response.body.as_bytes()).unwrap().0.into_pieces().concat()),
+        _ if response.status != 200 => Err(answer.status(ApiError::from_json(response.status, json)).code() as i32),
+        Answer::Whole(reply) => Ok(reply
+            .encode(Reply::from_json(json).unwrap())
+            .unwrap()
+            .0
+            .into_pieces()
+            .concat()),
         Answer::Lines(_) => unreachable!("none of these requests has a streaming response"),
     }
 }

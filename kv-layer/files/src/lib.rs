@@ -49,8 +49,7 @@ pub use field::Field;
 pub use field_types::FieldTypes;
 pub use format::Format;
 pub use import::{
-    Destination, FileImport, ImportOptions, Importer, Positions, Read, copy_stream, read, read_with_types,
-    untyped_columns,
+    Destination, FileImport, ImportOptions, Importer, Positions, Read, copy_stream, read, untyped_columns,
 };
 pub use import::{Fallback, KeySpellings, SourceColumn};
 pub use layout::{Layout, Settings, has_schemas};

@@ -117,21 +117,7 @@ pub struct Read {
 
 /// Reads and checks all rows of a file.
 pub fn read(file: File, options: &ImportOptions) -> Result<Read> {
-    read_with_types(file, options, FieldTypes::default(), None)
-}
-
-/// Like [`read`], for a table whose fields have the types `in_table`. CSV columns must match them. JSON and Parquet
-/// have their own types, so a mismatch is only a warning. If `decimal` is `None`, the CSV decimal separator is
-/// detected.
-pub fn read_with_types(
-    file: File,
-    options: &ImportOptions,
-    in_table: FieldTypes,
-    decimal: Option<Decimal>,
-) -> Result<Read> {
-    let mut import = FileImport::new(options.clone());
-    import.decimal = decimal;
-    import.read(file, in_table)
+    FileImport::new(options.clone()).read(file, FieldTypes::default())
 }
 
 /// The columns for which a file gives no type: those of CSV that are not declared as text.
@@ -152,7 +138,8 @@ impl FileImport {
         }
     }
 
-    /// Reads and checks all rows of a file, as [`read_with_types`] does.
+    /// Reads and checks all rows of a file, for a table whose fields have the types `in_table`. CSV columns must match them. JSON and
+    /// Parquet have their own types, so a mismatch is only a warning.
     pub fn read(&self, file: File, in_table: FieldTypes) -> Result<Read> {
         let options = &self.options;
         let format = format_of(&file, options)?;

@@ -1,7 +1,7 @@
 //! Import of real-world CSV variants, and spreadsheet-safe export.
 
 use super::{exported, file_of, imported, lines, lines_of, options};
-use crate::{Decimal, FieldTypes, FileImport, Format, ImportOptions, Settings, Totals, read_with_types};
+use crate::{Decimal, FieldTypes, FileImport, Format, ImportOptions, Settings, Totals};
 
 const PLAIN: &str = "id,name,zip,price,vip\n1,Zoë €,01234,1.5,TRUE\n2,\"B, \"\"o\"\"\",12345,,false\n";
 const ROWS: [&str; 2] = [
@@ -211,7 +211,9 @@ fn declared_decimal_separator_overrides_detection() {
         for (decimal, number) in [(Decimal::Point, with_point), (Decimal::Comma, with_comma)] {
             for separator in [',', ';'] {
                 let file = file_of(format!("id{separator}n\na{separator}\"{cell}\"\n").as_bytes());
-                let read = read_with_types(file, &options(&["id"]), FieldTypes::default(), Some(decimal));
+                let mut import = FileImport::new(options(&["id"]));
+                import.decimal = Some(decimal);
+                let read = import.read(file, FieldTypes::default());
                 let value = match number {
                     "" => format!("\"{cell}\""),
                     number => number.to_owned(),

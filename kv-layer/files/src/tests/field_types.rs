@@ -1,19 +1,14 @@
 //! Imports into a table that has rows.
 
 use super::{file_of, lines_of, options};
-use crate::{FieldTypes, read_with_types, untyped_columns};
+use crate::{FieldTypes, FileImport, untyped_columns};
 
 const ROW: &str = r#"{"zip":"0150","n":1,"ok":true,"tags":[],"none":null}"#;
 
 fn import(table: &[&str], text: &str) -> Result<(Vec<String>, String), String> {
     let mut types = FieldTypes::default();
     table.iter().for_each(|row| types.note(row.as_bytes()));
-    lines_of(read_with_types(
-        file_of(text.as_bytes()),
-        &options(&["id"]),
-        types,
-        None,
-    ))
+    lines_of(FileImport::new(options(&["id"])).read(file_of(text.as_bytes()), types))
 }
 
 #[test]

@@ -18,12 +18,8 @@ struct SummaryResponse<'a> {
 /// Turns an unknown-parameter error into advice to upgrade the broker, because the client generated the parameter, not
 /// the user.
 pub(super) fn add_upgrade_hint(error: Error) -> Error {
-    // Older brokers (up to 7690576f) use the second wording.
-    let is_unknown = |reason: &str| {
-        reason.starts_with("unknown parameter '") || reason.starts_with('\'') && reason.contains("' means nothing ")
-    };
     match error {
-        Error::Invalid { reason, .. } if is_unknown(&reason) => Error::invalid(format!(
+        Error::Invalid { reason, .. } if reason.starts_with("unknown parameter '") => Error::invalid(format!(
             "the broker is older than this program: upgrade all nodes to use this ({reason})"
         )),
         error => error,
