@@ -5,7 +5,7 @@ use node::metadata::features::{NEEDS_LEVEL_2, supports_kafka_4_4};
 use node::metadata::image::{Image, Overrides, ResourceType};
 use node::metadata::topic_name::is_internal_topic;
 use node::topic_id;
-use weir_view::{Definition, SETTING, Spec};
+use weir_view::{Definition, SETTING};
 
 use crate::BrokerConfig;
 use crate::topic::TopicKind;
@@ -18,12 +18,14 @@ pub(crate) fn check(config: &BrokerConfig, image: &Image, topic: &str, settings:
     let Some(text) = settings.get(SETTING) else {
         return Ok(());
     };
-    let checked = Spec::parse(text).map_err(|it| it.to_string()).and_then(|spec| {
-        require(supports_kafka_4_4(image), NEEDS_LEVEL_2)?;
-        require(!is_internal_topic(topic), "an internal topic cannot be a view")?;
-        check_source(config, image, &spec)?;
-        check_table(&spec.definition, settings)
-    });
+    let checked = Definition::parse(text)
+        .map_err(|it| it.to_string())
+        .and_then(|definition| {
+            require(supports_kafka_4_4(image), NEEDS_LEVEL_2)?;
+            require(!is_internal_topic(topic), "an internal topic cannot be a view")?;
+            check_source(config, image, &definition)?;
+            check_table(&definition, settings)
+        });
     checked.map_err(|problem| Refusal::new(RefusalKind::Config, format!("Cannot create view '{topic}': {problem}")))?;
     tables::check_view_change(settings, settings)
 }
@@ -31,16 +33,15 @@ pub(crate) fn check(config: &BrokerConfig, image: &Image, topic: &str, settings:
 /// The source of a view whose log has state records. They hold source data that the view's rows do not show, so reading
 /// the log needs Read on the source too.
 pub fn source_in_view_log(image: &Image, topic: &str) -> Option<String> {
-    let spec = Spec::parse(image.overrides(ResourceType::Topic, topic).get(SETTING)?).ok()?;
-    spec.has_state_records().then_some(spec.definition.source)
+    let definition = Definition::parse(image.overrides(ResourceType::Topic, topic).get(SETTING)?).ok()?;
+    definition.has_state_records().then_some(definition.source)
 }
 
 fn require(holds: bool, problem: &str) -> Result<(), String> {
     holds.then_some(()).ok_or_else(|| problem.to_owned())
 }
 
-fn check_source(config: &BrokerConfig, image: &Image, spec: &Spec) -> Result<(), String> {
-    let definition = &spec.definition;
+fn check_source(config: &BrokerConfig, image: &Image, definition: &Definition) -> Result<(), String> {
     let name = &definition.source;
     let source = image
         .topic(name)
@@ -53,13 +54,13 @@ fn check_source(config: &BrokerConfig, image: &Image, spec: &Spec) -> Result<(),
     )?;
     require(!is_internal_topic(name), "the source cannot be an internal topic")?;
     require(
-        spec.is_upsert || !tables::is_view(image, name),
+        definition.is_upsert || !tables::is_view(image, name),
         "the source can be another view only with --upsert, which needs weir.version 3",
     )?;
     let config = config
         .node
         .topic(image.overrides(ResourceType::Topic, name), TopicKind::User);
-    let checked = spec.check_source(config.cleanup_policy.compact || config.kv_enable);
+    let checked = definition.check_source(config.cleanup_policy.compact || config.kv_enable);
     checked.map_err(|it| it.to_string())
 }
 

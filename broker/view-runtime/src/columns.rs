@@ -87,7 +87,7 @@ fn setting_changes(image: &Image, view: &View, seen: &Columns) -> Option<Vec<Con
         derived: columns(name, DERIVED_COLUMNS_SETTING),
     };
     let keys = Layout::of(image, name).keys;
-    let updated = current.follow_source(view.mapper.spec(), &keys, &columns(&source.name, SETTING), seen);
+    let updated = current.follow_source(view.mapper.definition(), &keys, &columns(&source.name, SETTING), seen);
     let replace = |(setting, value): (&str, String)| {
         [
             ConfigChange::Set(format!("{PRECONDITION_PREFIX}{setting}"), text(name, setting)),

@@ -66,7 +66,7 @@ impl Task {
         )
         .for_partition(replica.partition.id.partition);
         // A table has no rows before its first offset either.
-        let needs_history = replica.view.mapper.spec().reads_changes() && !metadata.is_source_table;
+        let needs_history = replica.view.mapper.definition().reads_changes() && !metadata.is_source_table;
         if needs_history || epoch >= FIRST_RECOVERY_EPOCH {
             writer.require_whole_source();
         }

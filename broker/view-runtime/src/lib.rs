@@ -31,7 +31,7 @@ use tokio::time::sleep;
 use uuid::Uuid;
 use weir_kafka::api::Context;
 use weir_metrics::Metrics;
-use weir_view::{Mapper, RESUME_SETTING, SETTING, Spec};
+use weir_view::{Definition, Mapper, RESUME_SETTING, SETTING};
 
 use cache::BatchCache;
 use replica::Replica;
@@ -168,19 +168,17 @@ impl Views {
 impl View {
     fn new(image: &Image, topic: &Topic) -> Result<Self, String> {
         let text = image.overrides(ResourceType::Topic, &topic.name).get(SETTING);
-        let spec = Spec::parse(text.ok_or("the topic is not a view")?).map_err(|it| it.to_string())?;
-        let source_id = topic_id::decode(&spec.definition.source_id).ok_or("the source's id is invalid")?;
+        let definition = Definition::parse(text.ok_or("the topic is not a view")?).map_err(|it| it.to_string())?;
+        let source_id = topic_id::decode(&definition.source_id).ok_or("the source's id is invalid")?;
         let (keys, partitions) = (Layout::of(image, &topic.name).keys, topic.partitions.len());
-        let source = image
-            .overrides(ResourceType::Topic, &spec.definition.source)
-            .get(SETTING);
-        let source = source.and_then(|text| Spec::parse(text).ok());
+        let source = image.overrides(ResourceType::Topic, &definition.source).get(SETTING);
+        let source = source.and_then(|text| Definition::parse(text).ok());
         Ok(View {
-            has_stamped_source: source.is_some_and(|it| !it.definition.is_aggregate()),
+            has_stamped_source: source.is_some_and(|it| !it.is_aggregate()),
             name: topic.name.clone(),
             id: topic.id,
             source_id,
-            mapper: Mapper::from_spec(spec, keys, partitions as i32).map_err(|it| it.to_string())?,
+            mapper: Mapper::new(definition, keys, partitions as i32).map_err(|it| it.to_string())?,
             readable_until_ms: (0..partitions).map(|_| AtomicU64::new(0)).collect(),
             source_ends: Mutex::default(),
             has_read_registry: AtomicBool::new(false),

@@ -152,7 +152,7 @@ impl Views {
             // for the read index before reporting divergence.
             await_read_index(&partition).await?;
         }
-        if view.mapper.spec().is_upsert {
+        if view.mapper.definition().is_upsert {
             self.tables.open_for_expiry(&partition);
         }
         let (visible, bounds) = source_offset_bounds(&self.node, &partition, from);
@@ -237,10 +237,10 @@ impl Views {
         if !view.mapper.definition().is_aggregate() {
             mapped.reserve(records.len() + records.len() / 4);
         }
-        let (image, spec) = (self.node.image(), view.mapper.spec());
+        let (image, definition) = (self.node.image(), view.mapper.definition());
         let is_table = is_table_config(image.overrides(ResourceType::Topic, &partition.topic));
         // Other views read every record, and so can recover misplaced keys.
-        let aggregates_table = is_table && spec.is_upsert && spec.definition.is_aggregate();
+        let aggregates_table = is_table && definition.is_upsert && definition.is_aggregate();
         let table = aggregates_table.then(|| Layout::of(&image, &partition.topic));
         for record in KeyedRecords::new(header, &records) {
             let record = record.map_err(corrupt)?;

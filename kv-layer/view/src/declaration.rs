@@ -3,11 +3,11 @@
 //! Invariant: a column that a user has added, changed or removed is left alone. It is recognized by differing from
 //! `weir.view.columns`.
 
-use model::KeyFormat;
-use model::columns::{Column, Columns, MAX_COLUMNS, SETTING, Scalar};
+use model::columns::{Column, ColumnType, Columns, MAX_COLUMNS, SETTING, Scalar};
+use model::{FieldPath, KeyFormat, Measure as AggregateFunction};
 
-use crate::definition::parse_fields;
-use crate::{Format, Mapper, Spec};
+use crate::definition::{column_name, parse_fields};
+use crate::{Definition, Format, Mapper};
 
 /// The topic setting with those of a view's columns that came from its source.
 pub const DERIVED_COLUMNS_SETTING: &str = "weir.view.columns";
@@ -32,33 +32,64 @@ impl Mapper {
     }
 }
 
-impl Spec {
+impl Definition {
     /// The declared types of the source's fields, given its `kv.columns`. Those would describe an envelope, not its row.
     pub fn declared_columns(&self, source: &Columns) -> Columns {
-        let has_fields = self.definition.unwrap.is_none() && self.definition.format != Format::Bytes;
+        let has_fields = self.unwrap.is_none() && self.format != Format::Bytes;
         let source = if has_fields { source.clone() } else { Columns::default() };
         self.columns.iter().fold(source, overlay)
     }
 
+    /// An aggregate's `kv.columns`, if the source has types. Fields of unknown type are left undeclared.
+    pub fn aggregate_columns(&self) -> Option<Columns> {
+        let source = self.columns.as_ref().filter(|_| self.is_aggregate())?;
+        let groups = parse_fields(&self.group_by).ok()?.into_iter();
+        let groups = groups.filter_map(|field| Some(Column::new(column_name(&field), type_of(source, &field)?)));
+        let windows = self.window_ms.iter().flat_map(|_| ["window_start", "window_end"]);
+        let windows = windows.map(|name| Column::new(name, Scalar::TimestampTz(None)));
+        let measures = self.measures().ok()?.into_iter().filter_map(|measure| {
+            let ty = type_of(source, &measure.field)?;
+            let result = match (measure.function, ty.scalar) {
+                (AggregateFunction::Min | AggregateFunction::Max, _) => ty,
+                (_, Scalar::Real | Scalar::Double) => Scalar::Double.into(),
+                (AggregateFunction::Sum, Scalar::SmallInt | Scalar::Integer) => Scalar::BigInt.into(),
+                _ => Scalar::Numeric(None).into(),
+            };
+            Some(Column::new(measure.column, result))
+        });
+        let count = Column::new("count", Scalar::BigInt);
+        Some(Columns {
+            columns: groups.chain(windows).chain([count]).chain(measures).collect(),
+            ..Columns::default()
+        })
+    }
+
     /// The view's columns, if its source's rows have these.
     fn output_columns(&self, mut input: Columns) -> Columns {
-        if self.definition.is_aggregate() {
+        if self.is_aggregate() {
             let columns = (!input.is_empty()).then_some(input);
-            return Spec {
+            return Definition {
                 columns,
                 ..self.clone()
             }
             .aggregate_columns()
             .unwrap_or_default();
         }
-        if !self.definition.key.is_empty() {
-            let fields = parse_fields(&self.definition.key).unwrap_or_default();
+        if !self.key.is_empty() {
+            let fields = parse_fields(&self.key).unwrap_or_default();
             let names = fields
                 .iter()
                 .map(|it| (it.names().len() == 1).then(|| it.names()[0].clone()));
             input.key = names.collect::<Option<_>>().unwrap_or_default();
         }
         input
+    }
+}
+
+pub(crate) fn type_of(columns: &Columns, field: &FieldPath) -> Option<ColumnType> {
+    match field.names() {
+        [name] => columns.type_of(name),
+        _ => None,
     }
 }
 
@@ -74,23 +105,29 @@ impl Declaration {
     /// Adds the source's columns and key. A type in `source`, its `kv.columns`, replaces the previous one. A type that was
     /// `seen` in a record's schema widens it, because older rows remain.
     #[must_use]
-    pub fn follow_source(&self, spec: &Spec, keys: &KeyFormat, source: &Columns, seen: &Columns) -> Declaration {
+    pub fn follow_source(
+        &self,
+        definition: &Definition,
+        keys: &KeyFormat,
+        source: &Columns,
+        seen: &Columns,
+    ) -> Declaration {
         if self.columns.is_empty() && !self.derived.is_empty() {
             return self.clone();
         }
         // The definition's types never change. They matter only to an aggregate, whose values still grow with the source's.
-        let mut columns = spec.columns.clone().filter(|_| spec.definition.is_aggregate());
+        let mut columns = definition.columns.clone().filter(|_| definition.is_aggregate());
         for Column { name, ty, .. } in columns.iter_mut().flat_map(|it| &mut it.columns) {
             let is_related = |it: Scalar| it.name() == ty.scalar.name() || (it.is_integer() && ty.scalar.is_integer());
             *ty = ty.widen(source.type_of(name).filter(|it| is_related(it.scalar)).unwrap_or(*ty));
         }
-        let declared = Spec {
+        let declared = Definition {
             columns,
-            ..spec.clone()
+            ..definition.clone()
         }
         .declared_columns(source);
-        let wanted = spec.output_columns(overlay(seen.clone(), &declared));
-        let declared = spec.output_columns(declared);
+        let wanted = definition.output_columns(overlay(seen.clone(), &declared));
+        let declared = definition.output_columns(declared);
 
         let mut next = self.clone();
         for Column { name, ty, .. } in &wanted.columns {

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use model::columns::Columns;
 use model::{Condition, FieldPath, Measure as AggregateFunction};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// The topic setting that holds the definition.
 pub const SETTING: &str = "weir.view";
@@ -62,6 +63,31 @@ pub struct Definition {
     pub time_field: Option<String>,
     /// How invalid source records are handled.
     pub on_error: OnError,
+    /// Whether a source record replaces the previous one with its key. From version 2 on, Debezium's envelope implies it.
+    #[serde(rename = "upsert", skip_serializing_if = "std::ops::Not::not")]
+    pub is_upsert: bool,
+    /// Whether a view with the source's keys stores the rows that its condition excludes, to fill later placeholders.
+    /// It is never implied, because Kafka consumers of the view get these state records, and so need Read on the source.
+    #[serde(rename = "keep_filtered", skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_filtered_rows: bool,
+    /// The declared types of the source's fields. They never change, because they decide which group a record is in.
+    #[serde(
+        serialize_with = "write_columns",
+        deserialize_with = "read_columns",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub columns: Option<Columns>,
+}
+
+fn write_columns<S: Serializer>(columns: &Option<Columns>, serializer: S) -> Result<S::Ok, S::Error> {
+    columns.as_ref().map(Columns::to_string).serialize(serializer)
+}
+
+fn read_columns<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Columns>, D::Error> {
+    let columns = Option::<String>::deserialize(deserializer)?.map(|text| text.parse::<Columns>());
+    columns
+        .transpose()
+        .map_err(|error| de::Error::custom(format!("columns: {error}")))
 }
 
 /// The format of a source's values.
@@ -134,7 +160,16 @@ impl Definition {
 
     /// Decodes and [validates](Self::validate) the value of the setting.
     pub fn parse(text: &str) -> Result<Self, DefinitionError> {
-        crate::Spec::parse(text).map(|spec| spec.definition)
+        let malformed = |error| DefinitionError(format!("not a view definition: {error}"));
+        // The version comes first, because a later one has unknown fields.
+        let json: serde_json::Value = serde_json::from_str(text).map_err(malformed)?;
+        require(
+            matches!(json["version"].as_u64(), Some(1 | 2)),
+            "this release supports only definitions with \"version\":1 or 2",
+        )?;
+        let mut definition: Definition = serde_json::from_str(text).map_err(malformed)?;
+        definition.is_upsert |= definition.version >= 2 && definition.unwrap == Some(Envelope::Debezium);
+        definition.validate().map(|()| definition)
     }
 
     /// Serializes the definition for the `weir.view` setting.
@@ -160,6 +195,27 @@ impl Definition {
         !self.is_aggregate() || words.any(|word| word == field)
     }
 
+    /// Whether a record must be taken back from a group, or from a row with another key, when it is replaced.
+    pub fn retracts(&self) -> bool {
+        self.is_upsert && self.has_own_keys()
+    }
+
+    /// Whether the view's keys are groups or fields, and not the source's keys.
+    pub fn has_own_keys(&self) -> bool {
+        self.definition.is_aggregate() || !self.definition.key.is_empty()
+    }
+
+    /// Whether the source's records are changes to rows, so that the rows are incomplete without its oldest records.
+    pub fn reads_changes(&self) -> bool {
+        self.is_upsert || (self.definition.unwrap.is_some() && !self.has_own_keys())
+    }
+
+    /// Whether the view's log has state records, which hold source data that its rows do not show.
+    pub fn has_state_records(&self) -> bool {
+        let filters_events = self.is_upsert && self.definition.unwrap.is_some() && self.definition.condition.is_some();
+        self.retracts() || (self.keeps_filtered_rows && filters_events)
+    }
+
     /// The view's `kv.value`.
     pub fn value_format(&self) -> &'static str {
         match self.format {
@@ -171,9 +227,12 @@ impl Definition {
     /// Checks everything that does not depend on the source.
     pub fn validate(&self) -> Result<(), DefinitionError> {
         require(!self.source.is_empty(), "a view needs a source")?;
-        let has_own_key = self.is_aggregate() || !self.key.is_empty();
         require(
-            self.format != Format::Bytes || !(has_own_key || self.condition.is_some() || self.unwrap.is_some()),
+            self.version >= 2 || (!self.is_upsert && self.columns.is_none()),
+            "upsert and columns need \"version\":2",
+        )?;
+        require(
+            self.format != Format::Bytes || !(self.has_own_keys() || self.condition.is_some() || self.unwrap.is_some()),
             "opaque bytes have no fields: --format bytes excludes --key, --where, --unwrap and aggregates",
         )?;
         require(
@@ -200,7 +259,7 @@ impl Definition {
 
     /// Checks that the view can be computed from a source with this cleanup policy.
     pub fn check_source(&self, is_compacted: bool) -> Result<(), DefinitionError> {
-        match is_compacted {
+        match is_compacted && !self.is_upsert {
             true => self.require_latest_value_by_source_key(&format!(
                 "'{}' is compacted, so its records replace each other",
                 self.source
@@ -226,7 +285,7 @@ impl Definition {
         let problem = format!(
             "{because}, but without --upsert, which needs weir.version 3, aggregates and --key never retract an earlier record"
         );
-        require(self.key.is_empty() && !self.is_aggregate(), &problem)
+        require(!self.has_own_keys(), &problem)
     }
 
     fn check_columns(&self) -> Result<(), DefinitionError> {

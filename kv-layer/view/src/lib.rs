@@ -25,7 +25,6 @@ mod pseudonym;
 mod ranks;
 mod sample;
 mod share;
-mod spec;
 mod stamp;
 mod state;
 mod tally;
@@ -45,7 +44,6 @@ pub use description::{Description, PartitionDescription, PartitionStatus, ViewSt
 pub use mapper::{DecodeError, Mapper, Paused, SourceRecord, Target};
 pub use sample::{Preview, Sample};
 pub use share::{Loss, MappedBatch, Share, ShareBuilder, SourceBounds};
-pub use spec::Spec;
 pub use stamp::source_timestamp;
 pub use state::{STATE_HEADER, State, ViewRecord};
 pub use state::{STATE_KEY_PREFIX, is_reserved_key};

@@ -17,7 +17,6 @@ use crate::unwrap::{is_flattened_change, is_marked_deleted};
 use crate::varint::put_bytes;
 use crate::{
     CHECKPOINT_KEY, Change, ChangeKind, Definition, DefinitionError, Envelope, Format, MappedBatch, STATE_KEY_PREFIX,
-    Spec,
 };
 pub(crate) use contribution::{Contribution, project};
 use types::{RowTypes, TypeCache};
@@ -33,7 +32,7 @@ pub(crate) const GLOBAL_GROUP_KEY: &str = "all";
 /// A compiled view definition.
 #[derive(Debug)]
 pub struct Mapper {
-    spec: Spec,
+    definition: Definition,
     decoder: Decoder,
     /// Whether the view keeps an entry per source row. Its writer then filters and keys the rows.
     pub(crate) keeps_entries: bool,
@@ -112,13 +111,7 @@ fn shortened(mut reason: String) -> String {
 impl Mapper {
     /// Compiles a definition for a view with this `kv.key` and partition count.
     pub fn new(definition: Definition, keys: KeyFormat, partitions: i32) -> Result<Self, DefinitionError> {
-        Mapper::from_spec(definition.into(), keys, partitions)
-    }
-
-    /// Like [`Self::new`], with the options of version 2.
-    pub fn from_spec(spec: Spec, keys: KeyFormat, partitions: i32) -> Result<Self, DefinitionError> {
         assert!(partitions > 0, "a topic has a partition");
-        let definition = &spec.definition;
         let key_fields = [parse_fields(&definition.key)?, parse_fields(&definition.group_by)?].concat();
         let (measures, time) = (definition.measures()?, parse_fields(definition.time_field.as_slice())?);
         let picked = key_fields
@@ -128,18 +121,18 @@ impl Mapper {
         let condition = definition.parse_filter()?;
         let used = picked.clone().chain(condition.iter().flat_map(|it| it.fields()));
         let used: BTreeSet<_> = used.filter_map(|field| field.names().first().cloned()).collect();
-        let can_truncate = spec.is_upsert && definition.unwrap == Some(Envelope::Debezium);
-        let hides_keys = condition.is_some() && !definition.is_aggregate() && !spec.has_state_records();
+        let can_truncate = definition.is_upsert && definition.unwrap == Some(Envelope::Debezium);
+        let hides_keys = condition.is_some() && !definition.is_aggregate() && !definition.has_state_records();
         Ok(Mapper {
             pseudonyms: hides_keys.then(|| Pseudonyms::new(&definition.source_id)),
             used_fields: Vec::from_iter(used),
             picker: Picker::new(picked),
-            types: TypeCache::new(condition, spec.columns.clone().unwrap_or_default()),
-            decoder: Decoder::new(definition),
+            types: TypeCache::new(condition, definition.columns.clone().unwrap_or_default()),
+            decoder: Decoder::new(&definition),
             time_field: time.first().cloned(),
-            keeps_entries: spec.has_state_records() || can_truncate,
+            keeps_entries: definition.has_state_records() || can_truncate,
             keeps_rows: !definition.is_aggregate() || definition.unwrap.is_some(),
-            spec,
+            definition,
             keys,
             partitions,
             key_columns: key_fields.iter().map(column_name).collect(),
@@ -149,11 +142,7 @@ impl Mapper {
     }
 
     pub fn definition(&self) -> &Definition {
-        &self.spec.definition
-    }
-
-    pub fn spec(&self) -> &Spec {
-        &self.spec
+        &self.definition
     }
 
     pub(crate) fn decoder(&self) -> &Decoder {
@@ -229,7 +218,7 @@ impl Mapper {
                 Target::All
             }
             // Any partition may have the row that this one replaces.
-            _ if self.spec.retracts() => Target::All,
+            _ if self.definition.retracts() => Target::All,
             _ => Target::One(self.partition(&key)),
         };
         let change = Change {
@@ -263,7 +252,7 @@ impl Mapper {
 
     /// Whether changes have the source's keys.
     fn is_by_source_key(&self) -> bool {
-        self.spec.is_upsert || self.uses_source_key()
+        self.definition.is_upsert || self.uses_source_key()
     }
 
     fn record_to_change<'r>(
@@ -276,7 +265,7 @@ impl Mapper {
         // The checkpoints and state records of a source that is a view, or a copy of one.
         let is_internal =
             |key: &[u8]| key.starts_with(STATE_KEY_PREFIX) || (key == CHECKPOINT_KEY && record.value.is_none());
-        if self.spec.is_upsert && record.key.is_some_and(is_internal) {
+        if self.definition.is_upsert && record.key.is_some_and(is_internal) {
             return Ok(None);
         }
         let (row, has_unavailable, position, columns) = match self.decoder.event(record, decode)? {
@@ -299,7 +288,7 @@ impl Mapper {
         };
         let may_be_flattened = self.definition().version >= 2 && !self.decoder.reads_marks && !is_table;
         if may_be_flattened && !self.uses_source_key() {
-            match self.spec.is_upsert {
+            match self.definition.is_upsert {
                 false if has_unavailable || is_flattened_change(&row) => {
                     return Ok(Some((ChangeKind::Incompatible, EMPTY, NEEDS_UPSERT.as_bytes().into())));
                 }
@@ -358,7 +347,7 @@ impl Mapper {
         record: &SourceRecord<'r>,
         decode: SchemaDecoder<'_>,
     ) -> Result<KeyOrValue<'r>, DecodeError> {
-        match (self.decoder.key(record, decode)?, self.spec.retracts()) {
+        match (self.decoder.key(record, decode)?, self.definition.retracts()) {
             (SourceKey::Raw(key), true) => Ok(key.into()),
             (SourceKey::Text(key), true) => Ok(key.into()),
             (SourceKey::Raw(key), false) => self.validate_key(key.into()),

@@ -11,7 +11,7 @@ use crate::mapper::SchemaDecoder;
 use crate::unwrap::{is_flattened_change, split_envelope};
 use crate::{
     Checkpoint, Definition, Envelope, FoldContext, Format, MappedBatch, Mapper, OnError, Position, ShareBuilder,
-    SourceBounds, SourceRecord, Spec, State, ViewRecord, Writer, is_reserved_key,
+    SourceBounds, SourceRecord, State, ViewRecord, Writer, is_reserved_key,
 };
 
 /// Records of a source, oldest first.
@@ -80,10 +80,15 @@ impl Sample<'_> {
     }
 
     /// Builds the view, as if the records were one partition. Invalid records are counted even with `--on-error stop`.
-    pub fn preview(&self, spec: &Spec, keys: &KeyFormat, now_ms: i64) -> Result<Preview, Box<dyn std::error::Error>> {
-        let mut spec = spec.clone();
-        spec.definition.on_error = OnError::Skip;
-        let (mapper, end) = (Mapper::from_spec(spec, keys.clone(), 1)?, self.records.len() as i64);
+    pub fn preview(
+        &self,
+        definition: &Definition,
+        keys: &KeyFormat,
+        now_ms: i64,
+    ) -> Result<Preview, Box<dyn std::error::Error>> {
+        let mut definition = definition.clone();
+        definition.on_error = OnError::Skip;
+        let (mapper, end) = (Mapper::new(definition, keys.clone(), 1)?, self.records.len() as i64);
         let mut batch = MappedBatch::new(0..end, 0, false);
         for (record, offset) in self.records.iter().zip(0..) {
             mapper.map(&SourceRecord { offset, ..*record }, self.decode, &mut batch)?;

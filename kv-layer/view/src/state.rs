@@ -124,7 +124,7 @@ impl State {
         state.pseudonyms = mapper.pseudonyms;
         state.ranks.first_slot = mapper.measures.iter().take_while(|it| !it.is_extreme()).count();
         state.row_header = match state.row_header {
-            RowHeader::Stamp if mapper.spec().retracts() => RowHeader::Nothing,
+            RowHeader::Stamp if mapper.definition().retracts() => RowHeader::Nothing,
             RowHeader::Stamp if mapper.keeps_entries => RowHeader::Entry,
             other => other,
         };

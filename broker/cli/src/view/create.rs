@@ -11,7 +11,7 @@ use model::columns::{self, Columns};
 use model::{Index, KeyFormat};
 use node::topic_id;
 use serde::Serialize;
-use weir_view::{Declaration, Definition, Envelope, Format, OnError, SETTING, Spec};
+use weir_view::{Declaration, Definition, Envelope, Format, OnError, SETTING};
 
 use super::parse_duration_ms;
 use super::sample::SourceSample;
@@ -127,7 +127,7 @@ struct CreateReport {
 /// The view to create.
 struct Plan {
     topic: NewTopic,
-    spec: Spec,
+    definition: Definition,
     /// The definition without what was detected in the sample.
     requested: Definition,
 }
@@ -148,10 +148,9 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
     let cluster = args.client.connect().await?;
     let Plan {
         mut topic,
-        spec,
+        mut definition,
         requested,
     } = args.plan(&cluster).await?;
-    let mut definition = spec.definition.clone();
     let outcome = match cluster.create_topic(&topic, args.dry_run).await {
         Ok(_) if args.dry_run => "would be created",
         Ok(_) => {
@@ -163,24 +162,28 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
         }
         Err(problem) if args.if_not_exists && problem.code() == Some(ErrorCode::TOPIC_ALREADY_EXISTS) => {
             let existing = topic_setting(&cluster, &args.name, SETTING).await?;
-            let is_same = |existing: &Spec| {
+            // The options of version 2 are compared separately, because the source can imply them.
+            let without_options = |definition: &Definition| Definition {
+                is_upsert: false,
+                keeps_filtered_rows: false,
+                columns: None,
+                ..definition.clone()
+            };
+            let is_same = |existing: &Definition| {
                 let upgraded = Definition {
                     version: requested.version,
-                    on_error: args
-                        .on_error
-                        .as_ref()
-                        .map_or(requested.on_error, |_| existing.definition.on_error),
-                    ..existing.definition.clone()
+                    on_error: args.on_error.as_ref().map_or(requested.on_error, |_| existing.on_error),
+                    ..without_options(existing)
                 };
-                (upgraded == requested || upgraded == spec.definition)
+                (upgraded == requested || upgraded == without_options(&definition))
                     && (existing.is_upsert || !args.upsert)
-                    && (args.columns.is_none() || existing.columns == spec.columns)
+                    && (args.columns.is_none() || existing.columns == definition.columns)
                     && existing.keeps_filtered_rows == args.keep_filtered
             };
-            let Some(existing) = existing.and_then(|text| Spec::parse(&text).ok()).filter(is_same) else {
+            let Some(existing) = existing.and_then(|text| Definition::parse(&text).ok()).filter(is_same) else {
                 bail!("'{}' exists, and is not a view with this definition", args.name);
             };
-            definition = existing.definition;
+            definition = existing;
             (topic.partitions, topic.replication_factor) = (None, None);
             "exists"
         }
@@ -232,19 +235,21 @@ impl CreateArgs {
         let source_columns: Columns = source_setting(columns::SETTING)
             .and_then(|it| it.parse().ok())
             .unwrap_or_default();
-        let spec = self.spec(definition, is_compacted || has_changes, &source_columns);
-        spec.validate().map_err(ToolError::usage)?;
+        self.add_options(&mut definition, is_compacted || has_changes, &source_columns);
+        definition.validate().map_err(ToolError::usage)?;
 
-        let mut configs = self.settings(&spec, source_setting)?;
+        let mut configs = self.settings(&definition, source_setting)?;
         let keys: KeyFormat = configs.get("kv.key").and_then(|it| it.parse().ok()).unwrap_or_default();
-        let seen = sample.preview(&spec, &keys, &self.client);
+        let seen = sample.preview(&definition, &keys, &self.client);
         // The brokers do the same for each new schema, but a view of this view may be created before they have.
         if let Ok(columns) = configs.get(columns::SETTING).map_or("", String::as_str).parse() {
             let given = Declaration {
                 columns,
                 ..Declaration::default()
             };
-            let settings = given.follow_source(&spec, &keys, &source_columns, &seen).settings();
+            let settings = given
+                .follow_source(&definition, &keys, &source_columns, &seen)
+                .settings();
             configs.extend(
                 settings
                     .into_iter()
@@ -258,7 +263,7 @@ impl CreateArgs {
             .first()
             .map(|it| it.replicas.len().clamp(1, brokers) as i16);
         // Each partition of a retracting view tracks all of the source's keys.
-        let max_partitions = if spec.retracts() { 1 } else { brokers };
+        let max_partitions = if definition.retracts() { 1 } else { brokers };
         let topic = NewTopic {
             name: self.name.clone(),
             partitions: self
@@ -267,42 +272,39 @@ impl CreateArgs {
             replication_factor: self.replication_factor.or(replicas),
             configs: configs.into_iter().collect(),
         };
-        Ok(Plan { topic, spec, requested })
+        Ok(Plan {
+            topic,
+            definition,
+            requested,
+        })
     }
 
-    fn spec(&self, definition: Definition, has_changing_rows: bool, source_columns: &Columns) -> Spec {
-        let mut spec = Spec {
-            keeps_filtered_rows: self.keep_filtered,
-            is_upsert: self.upsert
-                || self.keep_filtered
-                || has_changing_rows
-                || definition.unwrap == Some(Envelope::Debezium),
-            columns: self.columns.clone(),
-            definition,
-        };
-        let (mut columns, fields) = (spec.declared_columns(source_columns).columns, spec.definition.fields());
+    fn add_options(&self, definition: &mut Definition, has_changing_rows: bool, source_columns: &Columns) {
+        definition.keeps_filtered_rows = self.keep_filtered;
+        definition.is_upsert =
+            self.upsert || self.keep_filtered || has_changing_rows || definition.unwrap == Some(Envelope::Debezium);
+        definition.columns = self.columns.clone();
+        let (mut columns, fields) = (definition.declared_columns(source_columns).columns, definition.fields());
         columns.retain(|column| fields.iter().any(|field| field.names().first() == Some(&column.name)));
-        spec.columns = Some(Columns {
+        definition.columns = Some(Columns {
             columns,
             ..Columns::default()
         })
         .filter(|it| !it.is_empty());
-        spec
     }
 
     fn settings(
         &self,
-        spec: &Spec,
+        definition: &Definition,
         source_setting: impl Fn(&'static str) -> Option<String>,
     ) -> Result<BTreeMap<String, String>, ToolError> {
-        let definition = &spec.definition;
         let keeps_keys = self.key.is_empty() && definition.unwrap.is_none() && !definition.is_aggregate();
         let inherited = [
             ("kv.key", source_setting("kv.key").filter(|_| keeps_keys)),
             ("max.message.bytes", source_setting("max.message.bytes")),
         ];
         let flags = [
-            (SETTING, Some(spec.to_json())),
+            (SETTING, Some(definition.to_json())),
             (
                 columns::SETTING,
                 self.columns

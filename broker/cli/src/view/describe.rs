@@ -92,7 +92,7 @@ fn state_cell(state: ViewState) -> Cell {
 
 impl Report for ViewInfo {
     fn draw(&self, page: &mut Page) {
-        let definition = self.setting.clone().unwrap_or_else(|| self.definition.to_json());
+        let definition = self.definition.to_json();
         let facts = [
             Some(("View", Cell::strong(&self.name))),
             Some(("Source", Cell::plain(&self.source))),

@@ -14,7 +14,7 @@ use model::columns::Columns;
 use schemas::registry::{SchemaCache, State, Values};
 use storage::record_batch::Record;
 use tokio::time::timeout;
-use weir_view::{DecodeError, Definition, Envelope, Format, OnError, Sample, SourceRecord, Spec, is_reserved_key};
+use weir_view::{DecodeError, Definition, Envelope, Format, OnError, Sample, SourceRecord, is_reserved_key};
 
 use crate::cluster_args::ClientArgs;
 use crate::confirm::warn;
@@ -99,7 +99,7 @@ impl SourceSample {
 
     /// Whether the records are flattened change events, each of which replaces the previous one with its key.
     pub(super) fn detect_flattened_changes(&self, definition: &Definition, client: &ClientArgs) -> bool {
-        let is_applied = definition.unwrap.is_some() || Spec::from(definition.clone()).has_own_keys();
+        let is_applied = definition.unwrap.is_some() || definition.has_own_keys();
         let is_detected = is_applied && self.with_sample(|sample| sample.has_flattened_changes(definition));
         if is_detected {
             client.note("Detected --upsert");
@@ -108,14 +108,14 @@ impl SourceSample {
     }
 
     /// Shows some of the view's rows and warns about likely mistakes. Returns the columns in the records' schemas.
-    pub(super) fn preview(&self, spec: &Spec, keys: &KeyFormat, client: &ClientArgs) -> Columns {
-        let (definition, count) = (&spec.definition, self.records.len());
+    pub(super) fn preview(&self, definition: &Definition, keys: &KeyFormat, client: &ClientArgs) -> Columns {
+        let count = self.records.len();
         if count == 0 {
             client.note("The source has no records to try the view on");
             return Columns::default();
         }
         self.with_sample(|sample| {
-            let preview = match sample.preview(spec, keys, jiff::Timestamp::now().as_millisecond()) {
+            let preview = match sample.preview(definition, keys, jiff::Timestamp::now().as_millisecond()) {
                 Ok(preview) => preview,
                 Err(problem) => {
                     warn(&format!("cannot try the view on a sample: {problem}"));

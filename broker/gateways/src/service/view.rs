@@ -167,7 +167,6 @@ impl TableService {
         let (image, [owner, _]) = (self.authorizer.node.image(), VIEW_OWNER_SETTINGS);
         let settings = image.overrides(ResourceType::Topic, name);
         view["owner"] = settings.get(owner).cloned().into();
-        // `definition` lacks the fields of version 2, because released clients reject unknown ones there.
         view["setting"] = settings.get(VIEW_SETTING).cloned().into();
         let may_read = |topic: &str| self.authorizer.allows(caller, Permission::Read, topic);
         if !may_read(name) {

@@ -177,11 +177,8 @@ fn recorded_avro_events_become_typed_rows() {
             version: 2,
             format: Format::Schema,
             unwrap: Some(envelope),
-            ..Definition::new("t", "")
-        };
-        let spec = weir_view::Spec {
             is_upsert: true,
-            ..definition.into()
+            ..Definition::new("t", "")
         };
         let preview = |indexes: &[usize]| {
             let records = indexes.iter().map(|it| &bytes[*it]).map(|(key, value)| SourceRecord {
@@ -195,7 +192,7 @@ fn recorded_avro_events_become_typed_rows() {
                 decode: &decode,
             };
             assert_eq!(sample.envelope(Format::Schema), Some(envelope));
-            sample.preview(&spec, &model::KeyFormat::default(), 0).unwrap()
+            sample.preview(&definition, &model::KeyFormat::default(), 0).unwrap()
         };
         let inserted = preview(&[0]);
         let (actual, seen) = (&inserted.rows[&b"7"[..]], &inserted.seen_columns);

@@ -5,9 +5,9 @@ use rand::seq::IndexedRandom;
 use super::*;
 
 fn follow(declaration: &Declaration, options: &str, source: &str, seen: &str) -> Declaration {
-    let spec = Spec::parse(&format!(r#"{{"version":2,"source":"t"{options}}}"#)).unwrap();
+    let definition = Definition::parse(&format!(r#"{{"version":2,"source":"t"{options}}}"#)).unwrap();
     let [source, seen] = [source, seen].map(|text| text.parse().unwrap());
-    declaration.follow_source(&spec, &"int".parse().unwrap(), &source, &seen)
+    declaration.follow_source(&definition, &"int".parse().unwrap(), &source, &seen)
 }
 
 #[test]

@@ -31,7 +31,7 @@ impl RowTypes {
     }
 
     pub(super) fn of(&self, field: &FieldPath) -> Option<ColumnType> {
-        crate::spec::type_of(&self.columns, field)
+        crate::declaration::type_of(&self.columns, field)
     }
 }
 

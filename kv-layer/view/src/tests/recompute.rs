@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::oracle::{MIN_NUMBER, WINDOW_MS, consumed_records};
 use super::source::{Content, Entry, SourceLog, row, tag};
-use crate::{Checkpoint, Spec};
+use crate::{Checkpoint, Definition};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Shape {
@@ -28,19 +28,19 @@ struct Current<'a> {
 impl Shape {
     pub(super) const ALL: [Shape; 4] = [Shape::BySourceKey, Shape::ByTag, Shape::Grouped, Shape::Windowed];
 
-    pub(super) fn spec(self, is_debezium: bool, keeps_filtered_rows: bool) -> Spec {
-        let mut spec = match self {
+    pub(super) fn definition(self, is_debezium: bool, keeps_filtered_rows: bool) -> Definition {
+        let mut definition = match self {
             Shape::BySourceKey => json!({"keep_filtered": keeps_filtered_rows}),
             Shape::ByTag => json!({"key": ["tag"]}),
             _ => json!({"group_by": ["tag"], "sum": ["price"], "avg": ["n"], "min": ["price"], "max": ["price", "k"]}),
         };
         if self == Shape::Windowed {
-            (spec["window_ms"], spec["retain_ms"]) = (json!(WINDOW_MS), json!(4 * WINDOW_MS));
+            (definition["window_ms"], definition["retain_ms"]) = (json!(WINDOW_MS), json!(4 * WINDOW_MS));
         }
-        (spec["version"], spec["source"], spec["upsert"]) = (json!(2), json!("t"), json!(true));
-        (spec["where"], spec["columns"]) = (json!(format!("n >= {MIN_NUMBER}")), json!("k text"));
-        spec["unwrap"] = json!(is_debezium.then_some("debezium"));
-        Spec::parse(&spec.to_string()).unwrap()
+        (definition["version"], definition["source"], definition["upsert"]) = (json!(2), json!("t"), json!(true));
+        (definition["where"], definition["columns"]) = (json!(format!("n >= {MIN_NUMBER}")), json!("k text"));
+        definition["unwrap"] = json!(is_debezium.then_some("debezium"));
+        Definition::parse(&definition.to_string()).unwrap()
     }
 
     /// The rows of all view partitions, without expired windows.

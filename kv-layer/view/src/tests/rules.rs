@@ -35,11 +35,11 @@ fn parse(fields: &str) -> Result<Definition, String> {
 
 impl Fixture {
     pub(super) fn new(fields: &str) -> Self {
-        Fixture::of(parse(fields).unwrap().into())
+        Fixture::of(parse(fields).unwrap())
     }
 
-    pub(super) fn of(spec: crate::Spec) -> Self {
-        let mapper = Mapper::from_spec(spec, KeyFormat::default(), 1).unwrap();
+    pub(super) fn of(definition: Definition) -> Self {
+        let mapper = Mapper::new(definition, KeyFormat::default(), 1).unwrap();
         Fixture {
             state: State::for_view(&mapper, 0),
             mapper,
@@ -91,7 +91,7 @@ impl Fixture {
     pub(super) fn feed(&mut self, records: &[&str]) -> Vec<String> {
         self.log.extend(records.iter().map(|it| it.to_string()));
         let mut writer = Writer::new(self.state.checkpoint().unwrap(), 1, 0);
-        if self.mapper.spec().reads_changes() {
+        if self.mapper.definition().reads_changes() {
             writer.require_whole_source();
         }
         for _ in 0..3 {

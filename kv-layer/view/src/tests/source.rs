@@ -77,7 +77,7 @@ impl Entry {
             None => (!row.is_null()).then(|| row.to_string()),
         };
         let value = match self.content {
-            Content::Number(n) if mapper.spec().is_upsert => event("u", row(self.key, n, &tag(n))),
+            Content::Number(n) if mapper.definition().is_upsert => event("u", row(self.key, n, &tag(n))),
             Content::Partial(n) => event("u", row(self.key, n, PLACEHOLDER)),
             Content::Truncate => event("t", Value::Null),
             Content::Tombstone if offset.is_multiple_of(2) => event("d", Value::Null),

@@ -1,29 +1,29 @@
 //! Rules of version-2 views that the simulation does not cover.
 
 use super::rules::Fixture;
-use crate::Spec;
+use crate::Definition;
 use crate::origin::Origin;
 
 pub(super) fn view(fields: &str) -> Fixture {
-    Fixture::of(Spec::parse(&format!(r#"{{"version":2,"source":"t",{fields}}}"#)).unwrap())
+    Fixture::of(Definition::parse(&format!(r#"{{"version":2,"source":"t",{fields}}}"#)).unwrap())
 }
 
 #[test]
-fn spec_round_trips_and_rejects_unknown_fields() {
+fn definition_round_trips_and_rejects_unknown_fields() {
     let text = r#"{"version":2,"source":"t","sum":["n"],"upsert":true,"columns":"n integer"}"#;
-    let spec = Spec::parse(text).unwrap();
+    let definition = Definition::parse(text).unwrap();
     assert_eq!(
-        spec.aggregate_columns().unwrap().to_string(),
+        definition.aggregate_columns().unwrap().to_string(),
         "count bigint, sum_n bigint"
     );
-    assert_eq!(Spec::parse(&spec.to_json()), Ok(spec));
+    assert_eq!(Definition::parse(&definition.to_json()), Ok(definition));
     for (old, new, reason) in [
         ("sum", "join", "unknown field"),
         ("2", "1", "need"),
         ("integer", "(", "columns"),
     ] {
         assert!(
-            Spec::parse(&text.replace(old, new))
+            Definition::parse(&text.replace(old, new))
                 .unwrap_err()
                 .to_string()
                 .contains(reason)

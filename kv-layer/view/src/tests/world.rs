@@ -114,16 +114,16 @@ impl World {
     pub(super) fn of_changing_rows(seed: u64) -> Self {
         let scenario = [Scenario::Truncates, Scenario::Placeholders, Scenario::Compaction][seed as usize / 12 % 3];
         let shape = Shape::ALL[seed as usize % Shape::ALL.len()];
-        let mut spec = shape.spec(
+        let mut definition = shape.definition(
             scenario != Scenario::Compaction,
             scenario == Scenario::Placeholders || seed % 8 < 4,
         );
-        spec.definition.on_error = [OnError::Skip, OnError::Stop][seed as usize / 36 % 2];
+        definition.on_error = [OnError::Skip, OnError::Stop][seed as usize / 36 % 2];
         World {
             binlog_position: (scenario == Scenario::Truncates && !seed.is_multiple_of(3)).then_some(1_000),
             scenario,
             shape: Some(shape),
-            mapper: Mapper::from_spec(spec, KeyFormat::default(), VIEW_PARTITIONS as i32).unwrap(),
+            mapper: Mapper::new(definition, KeyFormat::default(), VIEW_PARTITIONS as i32).unwrap(),
             ..World::new(seed, None)
         }
     }
@@ -330,7 +330,7 @@ impl World {
             || "a record was skipped without a resume".to_owned(),
         )?;
         require(
-            self.mapper.spec().has_own_keys() || view.needless_tombstones.is_empty(),
+            self.mapper.definition().has_own_keys() || view.needless_tombstones.is_empty(),
             || format!("the log names excluded keys: {:?}", view.needless_tombstones),
         )?;
         self.coverage.schema_waits += checkpoint.awaited_schemas.len() as u64;

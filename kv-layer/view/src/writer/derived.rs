@@ -41,7 +41,7 @@ impl<'a> DerivedRows<'a> {
         budget: &mut Budget,
     ) -> Result<(), Paused> {
         let FoldContext { mapper, state, .. } = self.context;
-        let (sign, retracts) = (if group.is_some() { 1 } else { -1 }, mapper.spec().retracts());
+        let (sign, retracts) = (if group.is_some() { 1 } else { -1 }, mapper.definition().retracts());
         if retracts {
             state.ranks.stage(member, sign, &mut self.ranks);
         }

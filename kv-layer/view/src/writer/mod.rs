@@ -370,7 +370,7 @@ impl Writer {
         }
         self.draft.may_skip |= !matches!(problem, Problem::Incompatible(_));
         // If every partition gets the change, only the first counts it.
-        let is_broadcast = mapper.spec().retracts() || (row.is_none() && change.kind != ChangeKind::InvalidRow);
+        let is_broadcast = mapper.definition().retracts() || (row.is_none() && change.kind != ChangeKind::InvalidRow);
         match &problem {
             _ if is_broadcast && self.view_partition != 0 => {}
             Problem::Unfilled(fields, _) => self.draft.unfilled += *fields as u64,
@@ -406,7 +406,7 @@ impl Writer {
                     "the log was truncated or restored, and lacks records below offset {from} that the view has read"
                 )
             }
-            (None, Some(_)) if context.mapper.spec().check_source(true).is_err() => {
+            (None, Some(_)) if context.mapper.definition().check_source(true).is_err() => {
                 format!("compaction removed records after offset {from} before the view read them")
             }
             (None, Some(tombstone_ms)) if lag_ms > tombstone_ms && may_miss_deletes => format!(

@@ -168,7 +168,7 @@ impl<'a> Upserts<'a> {
         budget: &mut Budget,
     ) -> Result<Option<Member<'c>>, Paused> {
         let mapper = self.context.mapper;
-        if !mapper.spec().retracts() || mapper.partition(&contribution.key) != self.view_partition {
+        if !mapper.definition().retracts() || mapper.partition(&contribution.key) != self.view_partition {
             return Ok(None);
         }
         if draft.has_expired(contribution.window_end_ms) {
@@ -188,17 +188,17 @@ impl<'a> Upserts<'a> {
     fn emit_entry(&self, changed: &Changed<'_>, emit: RecordSink<'_>) {
         let (FoldContext { mapper, state, .. }, header) = (self.context, Some(&changed.header[..]));
         let mut emit = |key: &[u8], value: Option<&[u8]>| emit(ViewRecord { key, value, header });
-        let (spec, key, row) = (mapper.spec(), changed.key, changed.row.as_deref());
+        let (definition, key, row) = (mapper.definition(), changed.key, changed.row.as_deref());
         // A JSON array is not a row, so no table shows it, not even a copy of the view.
         let hidden = || row.map(|row| [b"[", row, b"]"].concat());
-        if spec.retracts() {
+        if definition.retracts() {
             emit(&state_key(key), hidden().as_deref());
         } else if changed.is_match {
-            if spec.has_state_records() && state.state_record_offset(&state_key(key)).is_some() {
+            if definition.has_state_records() && state.state_record_offset(&state_key(key)).is_some() {
                 emit(&state_key(key), None);
             }
             emit(key, row);
-        } else if spec.has_state_records() {
+        } else if definition.has_state_records() {
             if state.shows(key) {
                 emit(key, None);
             }
@@ -231,7 +231,7 @@ impl<'a> Upserts<'a> {
                 return Err(FormatError("a state record is missing".to_owned()).into());
             };
             Ok(Some(row.to_vec()))
-        } else if mapper.spec().retracts() {
+        } else if mapper.definition().retracts() {
             Ok(None)
         } else {
             Ok(read_row(key)?.map(Vec::from))
