@@ -94,7 +94,6 @@ fn generate_cluster(options: &Options, racks: usize, old: usize, leaving: usize)
             ..Partition::default()
         };
         topics.push(Topic {
-            together: false,
             partitions: (0..count).map(partition).collect(),
         });
         left -= count;

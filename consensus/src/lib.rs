@@ -22,5 +22,5 @@ pub use raft_log::{CatchUp, CaughtUp};
 pub use replica::{
     Append, Confirmation, Durability, Follower, Heartbeat, IdleTimers, Leadership, LogProgress, Membership,
     MembershipChange, Offer, OpenReplica, Outbound, PeerMessage, Readiness, RemoteState, Replica, ReplicaFlush,
-    RingFlush, Role, SharedRemoteState, TERMS_SKIPPED, has_other_voters, is_member, sole_voter,
+    RingFlush, Role, SharedRemoteState, TERMS_SKIPPED, has_other_voters, is_member, sole_voter, stored_membership,
 };

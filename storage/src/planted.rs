@@ -210,8 +210,6 @@ pub enum Bug {
     RingOffsetsReusedByRepair,
     /// The metadata uses the write-ahead ring, where `weir cluster recover` does not look.
     RingTakesMetadata,
-    /// A directory with a write-ahead ring keeps a format version that older releases accept.
-    RingFormatNotRaised,
     /// The file of a write-ahead ring is removed while `weir.meta` still lists it.
     RingRemovedBeforeUnlisted,
     /// A write is acknowledged when only the leader and a tie-breaker in the same rack have it.

@@ -76,9 +76,6 @@ impl Plan {
             Some(sharing) => it.find_unread_prefix(sharing, &inner),
             None => Ok(None),
         })?;
-        if unread.iter().any(Option::is_some) {
-            seed.upgrade()?;
-        }
         let partitions: Vec<_> = self.partitions.iter().zip(unread).collect();
         let written = workers::parallel_map(&partitions, |(it, unread)| {
             it.write(&seed, sharing, unread.as_ref(), progress)

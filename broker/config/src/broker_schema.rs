@@ -32,9 +32,7 @@ impl BrokerSchema<'_> {
         };
         checked.map_err(|error| Refusal::new(refusal_kind(kind, &error), client_error_message(kind, &error)))?;
         match kind {
-            ResourceType::Topic => {
-                tables::check_settings(overrides).and_then(|()| tables::check_list_indexes(self.image, overrides))
-            }
+            ResourceType::Topic => tables::check_settings(overrides),
             _ => Ok(()),
         }
     }
@@ -140,10 +138,6 @@ impl ConfigRules for BrokerSchema<'_> {
             ResourceType::Topic => weir_settings::check_tiering(self.config.settings(), resource, overrides, current),
             _ => Ok(()),
         }
-    }
-
-    fn validate_partitions(&self, overrides: &Overrides, partitions: usize) -> Result<(), Refusal> {
-        tables::check_partitions(overrides, partitions)
     }
 }
 

@@ -1,7 +1,6 @@
 //! The controller's checks of the setting `weir.view`.
 
 use node::metadata::decide::{Refusal, RefusalKind, is_table_config};
-use node::metadata::features::{NEEDS_LEVEL_2, supports_kafka_4_4};
 use node::metadata::image::{Image, Overrides, ResourceType};
 use node::metadata::topic_name::is_internal_topic;
 use node::topic_id;
@@ -21,7 +20,6 @@ pub(crate) fn check(config: &BrokerConfig, image: &Image, topic: &str, settings:
     let checked = Definition::parse(text)
         .map_err(|it| it.to_string())
         .and_then(|definition| {
-            require(supports_kafka_4_4(image), NEEDS_LEVEL_2)?;
             require(!is_internal_topic(topic), "an internal topic cannot be a view")?;
             check_source(config, image, &definition)?;
             check_table(&definition, settings)
@@ -55,7 +53,7 @@ fn check_source(config: &BrokerConfig, image: &Image, definition: &Definition) -
     require(!is_internal_topic(name), "the source cannot be an internal topic")?;
     require(
         definition.is_upsert || !tables::is_view(image, name),
-        "the source can be another view only with --upsert, which needs weir.version 3",
+        "the source can be another view only with --upsert",
     )?;
     let config = config
         .node

@@ -110,10 +110,7 @@ pub fn of_metadata(error: &MetadataError) -> ResponseError {
         MetadataError::Append(AppendError::NotLeader | AppendError::NotReady) => ResponseError::NotController,
         MetadataError::Append(error) => of_append(error),
         MetadataError::Log(error) => of_log(error),
-        MetadataError::OutOfService | MetadataError::Journal(_) | MetadataError::Format(_) => {
-            ResponseError::KafkaStorageError
-        }
-        MetadataError::NotUpgraded => ResponseError::UnsupportedVersion,
+        MetadataError::OutOfService | MetadataError::Journal(_) => ResponseError::KafkaStorageError,
         MetadataError::Content { .. } | MetadataError::Record(_) | MetadataError::Image(_) => {
             ResponseError::UnknownServerError
         }

@@ -144,8 +144,6 @@ async fn fetch_report(peers: &InternalClient, node: i32) -> Result<RemoteReport,
             let body = axum::body::to_bytes(Body::new(response.into_body()), MAX_REPORT_BYTES).await?;
             Ok(serde_json::from_slice(&body)?)
         }
-        // An earlier release, which has no tiered partitions.
-        StatusCode::NOT_FOUND => Ok(RemoteReport::default()),
         status => Err(format!("it responded with {status}").into()),
     }
 }

@@ -25,13 +25,13 @@ pub struct Status {
     pub unheard: Vec<(i32, i32)>,
 }
 
-/// The metadata quorum. Nodes of earlier releases report none of it.
+/// The metadata quorum.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct QuorumStatus {
     /// The current voters.
     pub voters: Vec<i32>,
-    /// The designated voters, which vote whenever they are alive. `None` below level 2 of `weir.version`.
+    /// The designated voters, which vote whenever they are alive. `None` until a node has declared its list.
     pub listed_voters: Option<Vec<i32>>,
     /// The nodes that `weir cluster replace` keeps in the cluster even if they have no replicas.
     pub reserved_voters: Vec<i32>,

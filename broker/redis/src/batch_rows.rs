@@ -64,8 +64,6 @@ pub struct BatchRows<'t> {
     pub effects: Effects,
     /// Whether the caller writes [`Effects::staged`].
     pub can_stage: bool,
-    /// See [`Rows::has_level_2`].
-    pub has_level_2: bool,
     /// Lists the table's committed keys. `None` if the thread must not block.
     pub list_keys: Option<ListKeys<'t>>,
     /// See [`Rows::is_inline`].
@@ -103,7 +101,6 @@ impl<'t> BatchRows<'t> {
             turn: batch,
             effects: Effects::default(),
             can_stage: false,
-            has_level_2: false,
             list_keys: None,
             is_inline: false,
             buffer: WriteBuffer::default(),
@@ -405,10 +402,6 @@ impl Rows for BatchRows<'_> {
 
     fn is_inline(&self) -> bool {
         self.is_inline
-    }
-
-    fn has_level_2(&self) -> bool {
-        self.has_level_2
     }
 
     fn keys(&mut self, cursor: u64, count: usize) -> Result<Keys, Halt> {

@@ -108,8 +108,6 @@ impl Listing {
             parse_strings(reply)
                 .ok_or_else(|| parse_error(reply).unwrap_or("ERR unexpected reply from another node".into()))
         };
-        // Nodes of earlier releases cannot list their connections.
-        let replies = replies.filter(|reply| !reply.starts_with(b"-ERR unknown command"));
         let nodes = replies.map(parse).collect::<Result<Vec<_>, _>>()?;
         let (items, begin) = (nodes.iter().flatten(), out.len());
         match self {
@@ -178,7 +176,7 @@ mod tests {
             let merged = Listing::Patterns.merge(replies.into_iter().map(str::as_bytes), &mut out);
             merged.map(|()| out.bytes().to_vec())
         };
-        assert_eq!(merge("-ERR unknown command 'WEIR.LIST'\r\n"), Ok(b":2\r\n".to_vec()));
+        assert_eq!(merge("*0\r\n"), Ok(b":2\r\n".to_vec()));
         assert_eq!(merge("-OOM full\r\n"), Err("OOM full".into()));
     }
 }

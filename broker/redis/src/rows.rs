@@ -108,11 +108,6 @@ pub trait Rows {
     fn is_inline(&self) -> bool {
         false
     }
-    /// Whether the feature level `weir.version` is at least 2, so that all nodes can read the formats that level 2
-    /// adds.
-    fn has_level_2(&self) -> bool {
-        false
-    }
     /// Lists the keys of about `count` records from `cursor`, including this batch's writes. The listing is not checked
     /// for conflicts.
     fn keys(&mut self, _cursor: u64, _count: usize) -> Result<Keys, Halt> {
@@ -282,10 +277,6 @@ pub(crate) mod tests {
 
         fn scripts(&self) -> &Scripts {
             &self.scripts
-        }
-
-        fn has_level_2(&self) -> bool {
-            true
         }
 
         fn keys(&mut self, _: u64, _: usize) -> Result<Keys, Halt> {

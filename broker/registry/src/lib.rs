@@ -24,8 +24,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use node::metadata::features::NEEDS_LEVEL_2;
-use schemas::registry::{ApiError, Change, Code, Decision, Request, SchemaCache, decide, decide_before_upgrade};
+use schemas::registry::{ApiError, Change, Code, Decision, Request, SchemaCache, decide};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -230,10 +229,7 @@ impl Registry {
         let (this, request, state, authorizer) =
             (self.clone(), request.clone(), cache.state.clone(), authorizer.clone());
         let work = move || {
-            let decision = match this.topic.has_no_legacy_readers() {
-                true => decide(&request, &state, &this.parsed_schemas, &*authorizer),
-                false => decide_before_upgrade(&request, &state, &this.parsed_schemas, &*authorizer, NEEDS_LEVEL_2),
-            }?;
+            let decision = decide(&request, &state, &this.parsed_schemas, &*authorizer)?;
             this.check_unused(&request, &decision).map(|()| decision)
         };
         self.run_blocking(&self.request_permits, work).await?

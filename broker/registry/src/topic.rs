@@ -17,7 +17,6 @@ use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{CreateTopicsRequest, ProduceRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use node::Node;
-use node::metadata::features::has_level_2;
 use node::metadata::image::{Image, ResourceType};
 use schemas::registry::{ApiError, Code, Record};
 use storage::compression::Codec;
@@ -31,8 +30,7 @@ use super::store_error;
 
 /// The registry's topic. Other schema registries use the same name.
 pub const TOPIC: &str = "_schemas";
-/// The `acks` value that marks a Produce as a conditional append or an end offset query. Earlier releases reject it
-/// instead of ignoring the condition.
+/// The `acks` value that marks a Produce as a conditional append or an end offset query.
 pub const AT_END: i16 = -2;
 
 /// The topic config that marks the topic as owned by Weir's registry.
@@ -90,12 +88,6 @@ impl Topic {
             replicas,
             client,
         }
-    }
-
-    /// Whether no node of release 0.1 can be reading the topic: the cluster is upgraded, or the broker is standalone.
-    pub(super) fn has_no_legacy_readers(&self) -> bool {
-        let image = self.node.image();
-        has_level_2(&image) || image.brokers().all(|broker| broker.directory.is_none())
     }
 
     /// The topic id according to this node's metadata.
@@ -212,9 +204,6 @@ impl Topic {
             ResponseError::MessageTooLarge | ResponseError::RecordListTooLarge => {
                 TopicError::Fatal(Code::SchemaTooLarge.because(reason))
             }
-            ResponseError::InvalidRequiredAcks | ResponseError::InvalidRecord => TopicError::Fatal(store_error(
-                format!("node {leader} leads {TOPIC}, and runs an earlier release: upgrade it"),
-            )),
             error if error.is_retriable() => TopicError::Retriable(reason),
             _ => TopicError::Fatal(store_error(reason)),
         })

@@ -376,11 +376,6 @@ impl Schema {
         }
     }
 
-    /// Whether it is a Protobuf file that compiles only after repairs, which release 0.1 does not make.
-    pub(crate) fn needed_lenient_compile(&self) -> bool {
-        matches!(&self.inner, ParsedSchema::Protobuf(proto) if proto.needed_lenient_compile())
-    }
-
     pub(crate) fn flaws(&self) -> Option<&SchemaFlaws> {
         match &self.inner {
             ParsedSchema::Avro(avro) => Some(&avro.flaws),

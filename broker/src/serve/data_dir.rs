@@ -136,7 +136,7 @@ pub(super) fn open_node(
     let disks = encryption::for_disks(disks, &config.data_dir, config.encryption.as_ref())?;
     let disk = disks[0].clone();
     if let Some(cluster) = cluster {
-        cluster.join(&*disk, &config.data_dir)?;
+        cluster.join(&disk, &config.data_dir)?;
     }
     let open = OpenNode {
         disk,

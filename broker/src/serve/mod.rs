@@ -175,6 +175,9 @@ async fn serve(
     listener_security::warn_of_open_ports(&config, &listeners, peer, admin.address);
     let ready = ReadyLine::new(shown, admin.address, &config.data_dir);
     let address = shown[0].address.to_string();
+    let http_guard = listen::http_guard(&config, &listeners);
+    let probes = readiness::report_upgrade_wait(cluster.as_deref(), &admin.listeners, &http_guard);
+    let mut probes = probes.map_err(ServeError::Threads)?;
     let joining = cluster.clone();
     let open = move || data_dir::open_node(&opening, syncs, joining.as_deref());
     let node = notify
@@ -285,13 +288,13 @@ async fn serve(
     if context.access.is_on() || !node.image().credentials().is_empty() {
         await_metadata_lease(&node).await;
     }
-    let http_guard = listen::http_guard(&config, &listeners);
     for listener in listeners {
         listener.serve(&server, &authenticators);
     }
     if let Some(cluster) = &cluster {
         controller::serve(&config, cluster, &server, &authenticators);
     }
+    probes.shutdown().await;
     let admin_auth = config.admin_security.as_ref().and_then(|name| authenticators.of(name));
     for socket in admin.listeners {
         let secured = admin_auth.map(|authenticator| (authenticator.clone(), authorizer.clone()));

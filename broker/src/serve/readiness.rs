@@ -1,13 +1,19 @@
 //! The readiness check behind `/readyz`.
 
+use std::io;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use node::{FaultKind, Node, Partition, PartitionFault};
 use tables::Tables;
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
 use weir_coordinator::coordinator::{Coordinators, Service};
 use weir_coordinator::machine::Machine;
-use weir_gateways::admin_http::{FaultyPartition, Readiness, ReadinessReport};
+use weir_gateways::admin_http::{FaultyPartition, Readiness, ReadinessReport, serve_unready};
+use weir_network::host_check::Guard;
+use weir_network::peers::Cluster;
 
 use weir_coordinator::{group, share, transaction};
 
@@ -99,6 +105,28 @@ impl Readiness for NodeReadiness {
         report_unready_coordinators::<share::state::Shard>(&mut report, shares);
         report
     }
+}
+
+/// Answers probes on the admin listener if the node has to wait for its peers to be upgraded. Shut the tasks down
+/// before the listener is served.
+pub(super) fn report_upgrade_wait(
+    cluster: Option<&Cluster>,
+    listeners: &[TcpListener],
+    guard: &Guard,
+) -> io::Result<JoinSet<()>> {
+    let mut tasks = JoinSet::new();
+    let Some(cluster) = cluster else { return Ok(tasks) };
+    for listener in listeners {
+        let socket = TcpListener::from_std(listener.as_fd().try_clone_to_owned()?.into())?;
+        let (mut status, guard) = (cluster.upgrade_status(), guard.clone());
+        tasks.spawn(async move {
+            let is_waiting = status.wait_for(Option::is_some).await.is_ok();
+            if is_waiting {
+                _ = serve_unready(socket, guard, status).await;
+            }
+        });
+    }
+    Ok(tasks)
 }
 
 fn has_leader(partition: &Partition) -> bool {

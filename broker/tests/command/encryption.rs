@@ -139,9 +139,8 @@ fn stores_no_plaintext_and_survives_kill_and_key_rotation() {
     assert!(start_error(&data, &["weir.encryption.key.file="]).contains("is empty"));
     let beside = format!("weir.encryption.key.file={}/weir.meta", data.path().display());
     assert!(start_error(&data, &[&beside]).contains("protects nothing"));
-    // No earlier release reads a format above 100.
     let meta = std::fs::read_to_string(data.path().join("weir.meta")).unwrap();
-    assert!(meta.starts_with("format=10"), "{meta}");
+    assert!(meta.starts_with("format=108\n"), "{meta}");
     let (keyring, aside) = (data.path().join("weir.keyring"), data.path().join("aside"));
     std::fs::rename(&keyring, &aside).unwrap();
     assert!(start_error(&data, &[&key_setting(&old)]).contains("no weir.keyring"));

@@ -106,11 +106,3 @@ fn batches_fit_in_tiny_segments() {
     let long = format!("id,text\n1,{}\n", "x".repeat(4096));
     assert_contains(&import(&weir, &args, long, 1), "nothing was written");
 }
-
-#[test]
-fn an_import_that_declares_nothing_keeps_the_data_format() {
-    let weir = Weir::start();
-    import(&weir, &["t", "-", "--key", "id", "-c", "kv.columns="], "id\n1\n", 0);
-    let meta = std::fs::read_to_string(weir.data.path().join("weir.meta")).unwrap();
-    assert!(meta.contains("format=1\n") || meta.contains("format=1001\n"), "{meta}");
-}

@@ -83,8 +83,6 @@ fn nodes_join_and_catch_up_after_the_log_is_trimmed() {
     alone.ok(&["produce", "kept"], "first\n");
     wait_until("a trim", || starts_after(alone.data.path(), 0));
     assert_eq!(alone.stop(), Some(0));
-    let meta = std::fs::read_to_string(alone.data.path().join("weir.meta")).unwrap();
-    assert!(meta.starts_with("format=6\n"), "{meta}");
 
     let secret = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&secret, "a secret of three brokers").unwrap();

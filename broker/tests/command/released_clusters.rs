@@ -1,17 +1,16 @@
-//! Clusters from earlier releases start without loss. An upgrade is finalized only on request, with all nodes
-//! reachable. Each file in `released_clusters` has three nodes' data, written by `python3 -m faults.upgrade --pack` in
-//! `compat-tests`.
+//! A cluster of an earlier release is upgraded by a full stop, and a node that is upgraded alone changes nothing. Each file in
+//! `released_clusters` has three nodes' data.
 
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
-use kafka_protocol::ResponseError;
-use kafka_protocol::messages::RemoveRaftVoterRequest;
 use serde_json::Value;
 
 use crate::harness::{CliOutput, captured, weir};
-use crate::secured::wire::Conn;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 const QUOTA: [&str; 4] = ["quota", "set", "producer_byte_rate=1MB", "--default-user"];
@@ -23,12 +22,12 @@ struct Cluster {
     nodes: Vec<Child>,
 }
 
-/// Returns a node's address: `listener` is 0 for clients and 1 for peers. The ports are above the other tests' and
+/// Returns a node's address: `listener` is 0 for clients, 1 for peers and 2 for probes. The ports are above the other tests' and
 /// below the ephemeral range.
 fn address(node: u32, listener: u32) -> String {
     format!(
         "127.0.0.1:{}",
-        31_000 + 10 * (std::process::id() % 100) + 2 * node + listener
+        31_000 + 10 * (std::process::id() % 100) + 3 * (node - 1) + listener
     )
 }
 
@@ -47,7 +46,7 @@ impl Cluster {
         let list: Vec<String> = (1..=3).map(|node| format!("{node}@{}", address(node, 1))).collect();
         let mut command = weir();
         command.args(["serve", "--node-id", &node.to_string(), "--cluster", &list.join(",")]);
-        command.args(["--listen", &address(node, 0), "--admin-listen", "127.0.0.1:0"]);
+        command.args(["--listen", &address(node, 0), "--admin-listen", &address(node, 2)]);
         command.args(["--set", "offsets.retention.minutes=2147483647"]);
         command.arg("--data-dir").arg(self.data.path().join(node.to_string()));
         command.env("XDG_STATE_HOME", self.data.path());
@@ -55,9 +54,11 @@ impl Cluster {
             .push(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
     }
 
-    fn has_format(&self, node: u32, format: u32) -> bool {
+    fn is_migrated(&self, node: u32) -> bool {
         let meta = std::fs::read_to_string(self.data.path().join(format!("{node}/weir.meta")));
-        meta.unwrap().starts_with(&format!("format={format}\n"))
+        meta.unwrap()
+            .lines()
+            .any(|line| ["format=8", "format=1008"].contains(&line))
     }
 }
 
@@ -68,6 +69,42 @@ impl Drop for Cluster {
             let _ = node.kill();
             let _ = node.wait();
         }
+    }
+}
+
+/// The content of the files below `dir`, except for the lock.
+fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut found = BTreeMap::new();
+    for path in std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()) {
+        if path.is_dir() {
+            found.extend(files(&path));
+        } else if !path.ends_with(".lock") {
+            found.insert(path.clone(), std::fs::read(path).unwrap());
+        }
+    }
+    found
+}
+
+fn readiness(node: u32) -> std::io::Result<String> {
+    let (mut stream, mut response) = (TcpStream::connect(address(node, 2))?, String::new());
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.write_all(b"GET /readyz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
+    stream.read_to_string(&mut response).map(|_| response)
+}
+
+/// Waits until a node's response to `/readyz` has all these parts.
+fn await_readiness(node: u32, parts: &[&str]) {
+    let begun = Instant::now();
+    loop {
+        let response = readiness(node);
+        if response
+            .as_ref()
+            .is_ok_and(|it| parts.iter().all(|part| it.contains(part)))
+        {
+            return;
+        }
+        assert!(begun.elapsed() < TIMEOUT, "{parts:?}: {response:?}");
+        std::thread::sleep(Duration::from_millis(100));
     }
 }
 
@@ -89,18 +126,20 @@ fn retry_ok(args: &[&str]) -> String {
 }
 
 #[test]
-fn cluster_of_every_release_starts_and_finalizes_upgrade() {
+fn cluster_of_every_release_is_upgraded_by_a_majority_and_has_all_features() {
     let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/command/released_clusters");
     for archive in std::fs::read_dir(releases).unwrap() {
         let mut cluster = Cluster::unpack(&archive.unwrap().path());
+        let first = cluster.data.path().join("1");
+        let before = files(&first);
         cluster.start(1);
+        await_readiness(1, &[" 503 ", "the nodes [2, 3]", "Stop all nodes"]);
+        assert!(files(&first) == before, "the data directory was changed");
+
+        // A majority serves, and the third node comes later.
         cluster.start(2);
-        for command in [&["cluster", "upgrade"][..], &["cluster", "upgrade", "--dry-run"]] {
-            retry_until(command, |said| {
-                assert_ne!(said.code, Some(0), "{}", said.out);
-                said.err.contains("node 3 is unreachable")
-            });
-        }
+        retry_ok(&QUOTA);
+        assert!(cluster.is_migrated(1) && cluster.is_migrated(2) && !cluster.is_migrated(3));
         cluster.start(3);
         retry_until(&["cluster", "health"], |said| said.code == Some(0));
 
@@ -116,32 +155,11 @@ fn cluster_of_every_release_starts_and_finalizes_upgrade() {
         assert_eq!(offsets.map(|it| it["committed"].as_i64().unwrap()).sum::<i64>(), 100);
         assert!(retry_ok(&["kv", "get", "users", "ana"]).contains("Oslo"));
 
-        for command in [
-            QUOTA,
-            LIST_INDEX,
-            COLUMNS,
-            ["config", "set", "kv.indexes=items[].sku", "--topic=users"],
-        ] {
-            retry_until(&command, |said| {
-                assert_ne!(said.code, Some(0));
-                said.err.contains("run `weir cluster upgrade`")
-            });
-        }
-        for node in 1..=3 {
-            let removal = RemoveRaftVoterRequest::default().with_cluster_id(None).with_voter_id(3);
-            let response = Conn::plain(&address(node, 0)).call(0, &removal).unwrap();
-            assert_eq!(response.error_code, ResponseError::UnsupportedVersion.code());
-        }
-        assert!(
-            (1..=3).all(|node| cluster.has_format(node, 2)),
-            "a downgrade is still possible"
-        );
-        retry_ok(&["cluster", "upgrade"]);
-        retry_ok(&QUOTA);
         retry_ok(&LIST_INDEX);
         retry_ok(&COLUMNS);
         retry_until(&["quota", "list"], |said| {
-            said.out.contains("1000000") && (1..=3).all(|node| cluster.has_format(node, 7))
+            said.out.contains("1000000") && cluster.is_migrated(3)
         });
+        await_readiness(1, &[" 200 "]);
     }
 }

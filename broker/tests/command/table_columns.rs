@@ -127,7 +127,7 @@ fn a_plain_topic_has_columns_but_cannot_be_made_strict() {
 }
 
 #[test]
-fn a_restored_table_keeps_its_columns_and_locks_out_earlier_releases() {
+fn a_restored_table_keeps_its_columns() {
     let broker = start(&[]);
     let list = "shop text, id bigint not null, primary key (shop, id)";
     broker.ok(&["kv", "create", "t", "--columns", list, "--strict"], "");
@@ -147,8 +147,6 @@ fn a_restored_table_keeps_its_columns_and_locks_out_earlier_releases() {
             .unwrap(),
     );
     assert_eq!(restored.code, Some(0), "{}", restored.err);
-    let meta = std::fs::read_to_string(data.path().join("weir.meta")).unwrap();
-    assert!(meta.starts_with("format=7\n"), "{meta}");
 
     let copy = Weir::open(data, &[]);
     let expected = json!({

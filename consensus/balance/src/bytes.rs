@@ -10,8 +10,8 @@ const ROLE: Role = Role::Replica;
 enum SwapClass {
     /// The items of the large topic with this index. Swapping two of them leaves the topic's replica counts unchanged.
     Topic(usize),
-    /// The items that consist of this many partitions and can each move without unbalancing a large topic.
-    PartitionCount(i64),
+    /// The items that can each move without unbalancing a large topic.
+    Harmless,
 }
 
 /// Narrows the difference in bytes between any two brokers to a tenth of the mean.
@@ -49,15 +49,14 @@ pub(crate) fn balance_bytes(layout: &mut Layout) {
 fn movable_items(layout: &Layout, from: usize, to: usize) -> Vec<(i64, usize)> {
     let items = layout.role_counts(ROLE).items[from].iter().copied();
     let possible = items.filter(|item| layout.can_move(ROLE, *item, from, to));
-    possible.map(|item| (layout.moved_bytes(item, from), item)).collect()
+    possible.map(|item| (layout.parts[item].bytes, item)).collect()
 }
 
 fn swap_classes(layout: &Layout, item: usize, from: usize, to: usize) -> impl Iterator<Item = SwapClass> + use<> {
     let topic = layout.parts[item].topic;
     let of_topic = layout.is_large_topic(ROLE, topic).then_some(SwapClass::Topic(topic));
     let is_harmless = layout.keeps_topic_balance(ROLE, item, from, to);
-    let of_count = is_harmless.then(|| SwapClass::PartitionCount(layout.moved_partition_count(ROLE, item, from)));
-    of_topic.into_iter().chain(of_count)
+    of_topic.into_iter().chain(is_harmless.then_some(SwapClass::Harmless))
 }
 
 /// The minimum bytes that a step must move. Without a minimum, a broker with one huge partition would swap all its
@@ -82,7 +81,7 @@ fn move_or_swap(
         return;
     }
     if gains.contains(&size)
-        && layout.count_difference(ROLE, from, to) >= layout.moved_partition_count(ROLE, item, from)
+        && layout.count_difference(ROLE, from, to) >= 1
         && layout.keeps_topic_balance(ROLE, item, from, to)
     {
         return layout.move_item(ROLE, item, from, to);

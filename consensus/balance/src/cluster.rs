@@ -33,8 +33,6 @@ pub enum BrokerState {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Topic {
-    /// Whether the topic's replicas on one broker must move together. The controller never sets this.
-    pub together: bool,
     pub partitions: Vec<Partition>,
 }
 

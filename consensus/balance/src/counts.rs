@@ -16,14 +16,13 @@ pub(crate) fn balance_totals(layout: &mut Layout, role: Role) {
         // Moving items of this size would even out the bytes and the replica counts at the same time.
         let ideal = (layout.brokers[from].bytes - layout.brokers[to].bytes) / gap;
         let item = best_of_sample(&layout.role_counts(role).items[from], |item| {
-            let weight = layout
-                .can_move(role, item, from, to)
-                .then(|| layout.moved_partition_count(role, item, from));
-            let weight = weight.filter(|weight| *weight < gap)?;
-            let needs_correction = 2 * weight > gap || !layout.keeps_topic_balance(role, item, from, to);
+            if gap <= 1 || !layout.can_move(role, item, from, to) {
+                return None;
+            }
+            let needs_correction = !layout.keeps_topic_balance(role, item, from, to);
             let cost = layout.move_cost(role, item, from, to) + CORRECTION_COST * i64::from(needs_correction);
             let size_diff = match role {
-                Role::Replica => (layout.moved_bytes(item, from) / weight - ideal).abs(),
+                Role::Replica => (layout.parts[item].bytes - ideal).abs(),
                 Role::Leader => 0,
             };
             Some((cost, -layout.topic_count_difference(role, item, from, to), size_diff))
@@ -94,9 +93,7 @@ fn items_by_broker(layout: &Layout, role: Role, topic: usize) -> Vec<Vec<usize>>
 /// An item that can go from `from` to `to` in exchange for `item`, if possible of a similar size.
 fn swap_partner(layout: &Layout, role: Role, item: usize, from: usize, to: usize) -> Option<usize> {
     best_of_sample(&layout.role_counts(role).items[from], |other| {
-        let is_possible = layout.keeps_topic_balance(role, other, from, to)
-            && layout.can_move(role, other, from, to)
-            && layout.moved_partition_count(role, other, from) == 1;
+        let is_possible = layout.keeps_topic_balance(role, other, from, to) && layout.can_move(role, other, from, to);
         is_possible.then(|| {
             let cost = layout.move_cost(role, other, from, to);
             let size_diff = (layout.parts[other].bytes - layout.parts[item].bytes).abs();

@@ -1,8 +1,7 @@
 //! The search's working assignment, its totals, and the move operation.
 //!
-//! Brokers, racks and partitions are indexes here. An *item* is the unit that one step moves: a preferred leadership, a
-//! replica, or all of a broker's replicas of a topic that stays together. It is identified by the index of its first
-//! partition.
+//! Brokers, racks and partitions are indexes here. An *item* is the unit that one step moves: a preferred leadership or a
+//! replica. It is identified by the index of its partition.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -43,7 +42,6 @@ pub(crate) struct PartitionLayout {
 #[derive(Debug)]
 pub(crate) struct TopicLayout {
     pub(crate) parts: Range<usize>,
-    together: bool,
 }
 
 /// Replica or leader counts.
@@ -76,7 +74,6 @@ impl Layout {
         let (mut topics, mut parts) = (Vec::new(), Vec::new());
         for topic in &cluster.topics {
             let first = parts.len();
-            let all_pinned = topic.together && topic.partitions.iter().any(|it| it.pinned);
             for (index, partition) in topic.partitions.iter().enumerate() {
                 let replicas: Vec<usize> = partition.replicas.iter().map(|id| indexes[id]).collect();
                 let bytes = partition.bytes.min(MAX_PARTITION_BYTES) as i64;
@@ -88,12 +85,11 @@ impl Layout {
                     electable: replicas.len() - usize::from(partition.has_tie_breaker && replicas.len() > 1),
                     replicas,
                     bytes,
-                    pinned: partition.pinned || all_pinned,
+                    pinned: partition.pinned,
                 });
             }
             topics.push(TopicLayout {
                 parts: first..parts.len(),
-                together: topic.together,
             });
         }
         let is_active = |broker: &usize| brokers[*broker].state == BrokerState::Active;
@@ -114,7 +110,7 @@ impl Layout {
     /// last replica move.
     pub(crate) fn recount(&mut self, role: Role) {
         let count = self.brokers.len();
-        let counts = |topic: &TopicLayout| match topic.parts.len() > 1 && (role == Role::Leader || !topic.together) {
+        let counts = |topic: &TopicLayout| match topic.parts.len() > 1 {
             true => vec![0; count],
             false => Vec::new(),
         };
@@ -124,14 +120,13 @@ impl Layout {
             items: vec![Vec::new(); count],
         };
         for (index, part) in self.parts.iter().enumerate() {
-            let item = self.item_partitions(role, index).start;
             for &broker in part.brokers_with_role(role) {
                 tally.total[broker] += 1;
                 if let Some(count) = tally.by_topic[part.topic].get_mut(broker) {
                     *count += 1;
                 }
-                if !part.pinned && tally.items[broker].last() != Some(&item) {
-                    tally.items[broker].push(item);
+                if !part.pinned {
+                    tally.items[broker].push(index);
                 }
             }
         }
@@ -153,38 +148,9 @@ impl Layout {
         self.brokers[broker].state == BrokerState::Leaving
     }
 
-    /// Whether the topic is balanced individually: it has at least one partition per active broker. For a topic that
-    /// stays together, leaders are always balanced among its brokers.
+    /// Whether the topic is balanced individually: it has at least one partition per active broker.
     pub(crate) fn is_large_topic(&self, role: Role, topic: usize) -> bool {
-        let TopicLayout { parts, together } = &self.topics[topic];
-        !self.role_counts(role).by_topic[topic].is_empty() && (*together || parts.len() >= self.active.len())
-    }
-
-    /// The partitions of the item that a partition belongs to.
-    fn item_partitions(&self, role: Role, part: usize) -> Range<usize> {
-        match &self.topics[self.parts[part].topic] {
-            topic if topic.together && role == Role::Replica => topic.parts.clone(),
-            _ => part..part + 1,
-        }
-    }
-
-    /// The partitions of a replica item that are on a broker.
-    pub(crate) fn item_partitions_on(&self, item: usize, broker: usize) -> impl Iterator<Item = &PartitionLayout> {
-        let parts = self.parts[self.item_partitions(Role::Replica, item)].iter();
-        parts.filter(move |part| part.replicas.contains(&broker))
-    }
-
-    /// The number of partitions that moving `item` removes from broker `from`.
-    pub(crate) fn moved_partition_count(&self, role: Role, item: usize, from: usize) -> i64 {
-        match role {
-            Role::Replica => self.item_partitions_on(item, from).count() as i64,
-            Role::Leader => i64::from(self.parts[item].replicas[0] == from),
-        }
-    }
-
-    /// The bytes that moving `item` removes from broker `from`.
-    pub(crate) fn moved_bytes(&self, item: usize, from: usize) -> i64 {
-        self.item_partitions_on(item, from).map(|part| part.bytes).sum()
+        !self.role_counts(role).by_topic[topic].is_empty() && self.topics[topic].parts.len() >= self.active.len()
     }
 
     /// How many more items `from` has than `to`.
@@ -220,17 +186,10 @@ impl Layout {
         brokers.iter().filter(|it| self.brokers[**it].rack == rack).count()
     }
 
-    /// Whether `to` has space for a replica item and hosts none of its partitions.
-    pub(crate) fn fits_on_broker(&self, item: usize, from: usize, to: usize) -> bool {
-        self.item_partitions_on(item, from)
-            .all(|part| !part.replicas.contains(&to))
-            && self.moved_bytes(item, from) <= self.brokers[to].free_bytes.max(0)
-    }
-
-    /// Whether an item may move to the active broker `to` without worsening any partition's rack distribution.
+    /// Whether an item is on `from`, and may move to the active broker `to` without worsening its rack distribution.
     pub(crate) fn can_move(&self, role: Role, item: usize, from: usize, to: usize) -> bool {
+        let part = &self.parts[item];
         if role == Role::Leader {
-            let part = &self.parts[item];
             return part.replicas[0] == from && part.replicas[1..part.electable].contains(&to);
         }
         let (old, new) = (self.brokers[from].rack, self.brokers[to].rack);
@@ -238,44 +197,39 @@ impl Layout {
             !brokers.contains(&from) || self.count_in_rack(brokers, new) < self.count_in_rack(brokers, old)
         };
         // Clients do not see a tie-breaker, so the rack distribution without it must not get worse either.
-        let keeps_racks = |part: &PartitionLayout| keeps(&part.replicas) && keeps(&part.replicas[..part.electable]);
-        (old == new || self.item_partitions_on(item, from).all(keeps_racks)) && self.fits_on_broker(item, from, to)
+        let keeps_racks = old == new || (keeps(&part.replicas) && keeps(&part.replicas[..part.electable]));
+        let fits = !part.replicas.contains(&to) && part.bytes <= self.brokers[to].free_bytes.max(0);
+        part.replicas.contains(&from) && keeps_racks && fits
     }
 
     /// Moves an item. A new replica takes the position of the old one.
     pub(crate) fn move_item(&mut self, role: Role, item: usize, from: usize, to: usize) {
-        let parts = self.item_partitions(role, item);
         let tally = &mut self.tallies[role as usize];
-        for part in &mut self.parts[parts] {
-            assert!(!part.pinned, "a pinned partition must not move");
-            let position = |broker| part.replicas.iter().position(|it| *it == broker);
-            match (role, position(from), position(to)) {
-                (Role::Replica, None, _) => continue,
-                (Role::Replica, Some(old), None) => {
-                    part.replicas[old] = to;
-                    for (broker, bytes) in [(from, -part.bytes), (to, part.bytes)] {
-                        self.brokers[broker].bytes += bytes;
-                        self.brokers[broker].free_bytes = self.brokers[broker].free_bytes.saturating_sub(bytes);
-                    }
+        let part = &mut self.parts[item];
+        assert!(!part.pinned, "a pinned partition must not move");
+        let position = |broker| part.replicas.iter().position(|it| *it == broker);
+        match (role, position(from), position(to)) {
+            (Role::Replica, Some(old), None) => {
+                part.replicas[old] = to;
+                for (broker, bytes) in [(from, -part.bytes), (to, part.bytes)] {
+                    self.brokers[broker].bytes += bytes;
+                    self.brokers[broker].free_bytes = self.brokers[broker].free_bytes.saturating_sub(bytes);
                 }
-                (Role::Leader, Some(0), Some(new)) => part.replicas.swap(0, new),
-                _ => panic!("an impossible step from {from} to {to}: {part:?}"),
             }
-            tally.total[from] -= 1;
-            tally.total[to] += 1;
-            if let counts @ [_, ..] = &mut tally.by_topic[part.topic][..] {
-                counts[from] -= 1;
-                counts[to] += 1;
-            }
+            (Role::Leader, Some(0), Some(new)) => part.replicas.swap(0, new),
+            _ => panic!("an impossible step from {from} to {to}: {part:?}"),
+        }
+        tally.total[from] -= 1;
+        tally.total[to] += 1;
+        if let counts @ [_, ..] = &mut tally.by_topic[part.topic][..] {
+            counts[from] -= 1;
+            counts[to] += 1;
         }
         let (head, tail) = tally.items[from].split_at(sample_start(&tally.items[from]));
         let find = |items: &[usize]| items.iter().position(|it| *it == item);
         let position = find(tail).map(|index| head.len() + index).or_else(|| find(head));
         tally.items[from].swap_remove(position.expect("the item is on the broker that it leaves"));
-        // The target may already hold other partitions of a topic that stays together.
-        if !self.topics[self.parts[item].topic].together || !tally.items[to].contains(&item) {
-            tally.items[to].push(item);
-        }
+        tally.items[to].push(item);
         self.steps += 1;
     }
 

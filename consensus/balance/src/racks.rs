@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::layout::{Layout, PartitionLayout, Role};
+use crate::layout::{Layout, Role};
 
 /// Moves replicas off the leaving brokers.
 pub(crate) fn evacuate_leaving_brokers(layout: &mut Layout) {
@@ -23,10 +23,8 @@ pub(crate) fn spread_across_racks(layout: &mut Layout) {
     for (item, from) in replica_items_on(layout, layout.active.iter().copied()) {
         let own = layout.brokers[from].rack;
         let improves = |rack| {
-            let is_crowded = |it: &PartitionLayout| {
-                layout.count_in_rack(&it.replicas, own) > layout.count_in_rack(&it.replicas, rack) + 1
-            };
-            layout.item_partitions_on(item, from).any(is_crowded)
+            let replicas = &layout.parts[item].replicas;
+            layout.count_in_rack(replicas, own) > layout.count_in_rack(replicas, rack) + 1
         };
         if !racks.iter().any(|rack| improves(*rack)) {
             continue;
@@ -54,22 +52,23 @@ fn replica_items_on(layout: &Layout, brokers: impl Iterator<Item = usize>) -> Ve
 /// Picks the destination for an item on a leaving broker. The new rack may have more of the partition's replicas than
 /// the old rack only if no other rack has an eligible broker.
 fn evacuation_target(layout: &Layout, item: usize, from: usize) -> Option<usize> {
-    let held: Vec<&PartitionLayout> = layout.item_partitions_on(item, from).collect();
+    let part = &layout.parts[item];
     let staying = |brokers: &[usize], rack| {
         let in_rack = brokers.iter().filter(|it| layout.brokers[**it].rack == rack);
         in_rack.filter(|it| !layout.is_leaving(**it)).count()
     };
     let crowding = |broker: usize| {
         let rack = layout.brokers[broker].rack;
-        let all = held.iter().map(|part| staying(&part.replicas, rack));
-        let electable = held.iter().map(|part| staying(&part.replicas[..part.electable], rack));
-        (all.sum::<usize>(), electable.sum::<usize>())
+        (
+            staying(&part.replicas, rack),
+            staying(&part.replicas[..part.electable], rack),
+        )
     };
-    let is_free = |to: &usize| held.iter().all(|part| !part.replicas.contains(to));
+    let is_free = |to: &usize| !part.replicas.contains(to);
     let free = layout.active.iter().copied().filter(is_free);
     let free: Vec<_> = free.map(|to| (crowding(to), to)).collect();
     let ((least, _), _) = *free.iter().min()?;
-    let (allowed, size) = (least.max(crowding(from).0), layout.moved_bytes(item, from));
+    let (allowed, size) = (least.max(crowding(from).0), part.bytes);
     let possible = free
         .into_iter()
         .filter(|((crowding, _), to)| *crowding <= allowed && size <= layout.brokers[*to].free_bytes.max(0));

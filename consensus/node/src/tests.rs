@@ -3,8 +3,8 @@
 mod clock;
 mod cluster;
 mod deleted_topics;
-mod format_upgrades;
 mod metadata;
+mod migration;
 mod snapshots;
 mod syncfs;
 mod tiered;
@@ -64,23 +64,6 @@ async fn deleting_a_topic_drops_its_reopen_backoff() {
     backoff.lock().mark_reopened(id);
     node.delete_topic("t").await;
     assert!(!backoff.lock().was_reopened(id));
-}
-
-#[tokio::test]
-async fn creating_transaction_state_topic_raises_format() {
-    let mut node = TestNode::start();
-    let disk = node.disk.clone();
-    let meta = node.node.context.data_dir.join("weir.meta");
-    let has_format = |format: &[u8]| storage::disk::read_file(&disk, &meta).unwrap().starts_with(format);
-    node.create_topic("t", 1, &[]).await;
-    assert!(has_format(b"format=1\n"));
-    node.create_topic(crate::metadata::topic_name::TRANSACTION_STATE_TOPIC, 1, &[])
-        .await;
-    assert!(has_format(b"format=3\n"));
-    node.stop_flusher();
-    disk.kill(false);
-    drop(node);
-    assert_eq!(append(&TestNode::restart(disk.clone()), b"after").await, 0);
 }
 
 #[tokio::test]

@@ -17,9 +17,6 @@ use super::{Core, ELECTION_TICKS, HEARTBEAT_TICKS, PeerMessage, Replica, State};
 
 /// A replica may become idle after this many ticks without applying an entry.
 const IDLE_AFTER_TICKS: usize = 2 * ELECTION_TICKS;
-/// Set in the otherwise unused `reject_hint` of a heartbeat response if the follower's node understands coalesced
-/// heartbeats. Release 7690576f does not set the flag, so a leader with a follower of that release never becomes idle.
-const COALESCED_HEARTBEATS_FLAG: u64 = 1;
 
 /// A heartbeat without a read context, or the response to one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,7 +34,7 @@ impl Heartbeat {
     /// Returns `None` unless `peer` is a heartbeat response that an idle leader can handle.
     pub fn from_response(peer: &PeerMessage) -> Option<Self> {
         let message = &peer.message;
-        (supports_coalesced_heartbeats(message) && message.context.is_empty()).then_some(Heartbeat {
+        (message.msg_type == MessageType::MsgHeartbeatResponse && message.context.is_empty()).then_some(Heartbeat {
             from: message.from,
             to: message.to,
             term: message.term,
@@ -48,7 +45,7 @@ impl Heartbeat {
 
     /// Converts to the equivalent Raft message.
     pub fn into_message(self) -> PeerMessage {
-        let mut message = Message {
+        let message = Message {
             msg_type: match self.is_response {
                 true => MessageType::MsgHeartbeatResponse,
                 false => MessageType::MsgHeartbeat,
@@ -59,7 +56,6 @@ impl Heartbeat {
             commit: self.commit,
             ..Message::default()
         };
-        advertise_coalescing(&mut message);
         let batches = Vec::new();
         PeerMessage { message, batches }
     }
@@ -174,8 +170,8 @@ impl Timers {
 #[derive(Debug, Default)]
 pub(super) struct IdleState {
     is_idle: bool,
-    /// The followers that responded to Raft's last heartbeat with [`COALESCED_HEARTBEATS_FLAG`].
-    coalescing: Vec<u64>,
+    /// The followers that responded to Raft's last heartbeat.
+    responded: Vec<u64>,
 }
 
 impl Replica {
@@ -209,19 +205,19 @@ impl Core {
         }
     }
 
-    /// Call before stepping a message. Records whether the sender supports coalesced heartbeats.
-    pub(super) fn track_coalescing_support(&mut self, message: &Message) {
-        let coalescing = &mut self.idle.coalescing;
+    /// Call before stepping a message.
+    pub(super) fn track_heartbeat_response(&mut self, message: &Message) {
+        let responded = &mut self.idle.responded;
         let is_member = || self.node.raft.prs().get(message.from).is_some();
-        if supports_coalesced_heartbeats(message) && is_member() && !coalescing.contains(&message.from) {
-            coalescing.push(message.from);
+        if message.msg_type == MessageType::MsgHeartbeatResponse && is_member() && !responded.contains(&message.from) {
+            responded.push(message.from);
         }
     }
 
-    /// Call after Raft's tick. A follower may restart with another release, so support is rechecked on each heartbeat.
-    pub(super) fn reset_coalescing_support(&mut self) {
+    /// Call after Raft's tick. A leader becomes idle only if all followers have answered its last heartbeat.
+    pub(super) fn reset_heartbeat_responses(&mut self) {
         if self.node.raft.heartbeat_elapsed() == 0 {
-            self.idle.coalescing.clear();
+            self.idle.responded.clear();
         }
     }
 
@@ -253,7 +249,7 @@ impl Core {
                     && followers.all(|(member, progress)| {
                         (progress.matched, progress.committed_index) == (commit, commit)
                             && progress.recent_active
-                            && self.idle.coalescing.contains(member)
+                            && self.idle.responded.contains(member)
                     })
             }
             _ => false,
@@ -281,17 +277,6 @@ impl Core {
         });
         self.idle.is_idle = true;
     }
-}
-
-/// Marks a heartbeat response with [`COALESCED_HEARTBEATS_FLAG`].
-pub(super) fn advertise_coalescing(message: &mut Message) {
-    if message.msg_type == MessageType::MsgHeartbeatResponse {
-        message.reject_hint = COALESCED_HEARTBEATS_FLAG;
-    }
-}
-
-fn supports_coalesced_heartbeats(message: &Message) -> bool {
-    message.msg_type == MessageType::MsgHeartbeatResponse && message.reject_hint == COALESCED_HEARTBEATS_FLAG
 }
 
 #[cfg(test)]

@@ -69,7 +69,7 @@ impl Replica {
             core.last_message_ms = now_ms;
             core.yield_to_candidate(&peer.message);
             core.allow_successor_vote(&mut peer.message);
-            core.track_coalescing_support(&peer.message);
+            core.track_heartbeat_response(&peer.message);
             let (from, from_leader) = (peer.message.from, is_leader_message(&peer.message));
             // A rejected message, e.g. from an unknown peer, changes nothing.
             if let Err(error) = core.step_loss_aware(peer.message) {

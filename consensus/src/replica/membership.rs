@@ -76,6 +76,16 @@ pub fn sole_voter(member: u64) -> Vec<u8> {
     encode_membership(&ConfState::from((vec![member], Vec::new())))
 }
 
+/// Decodes a membership in the journal's encoding.
+pub fn stored_membership(membership: &[u8]) -> Result<Membership, ReplicaError> {
+    let state = decode_membership(membership)?;
+    Ok(Membership {
+        voters: state.voters,
+        outgoing: state.voters_outgoing,
+        learners: state.learners,
+    })
+}
+
 /// Whether a membership, in the journal's encoding, includes `member`.
 pub fn is_member(membership: &[u8], member: u64) -> bool {
     decode_membership(membership).is_ok_and(|all| {

@@ -55,7 +55,9 @@ pub use idle::{Heartbeat, IdleTimers};
 pub use inbound::PeerMessage;
 pub use leader_append::Append;
 pub use leader_view::Leadership;
-pub use membership::{Confirmation, Membership, MembershipChange, has_other_voters, is_member, sole_voter};
+pub use membership::{
+    Confirmation, Membership, MembershipChange, has_other_voters, is_member, sole_voter, stored_membership,
+};
 pub use outbound::Outbound;
 pub use remote_state::{RemoteState, SharedRemoteState};
 pub use ring::RingFlush;
@@ -449,7 +451,7 @@ impl Replica {
             if core.node.raft.state == StateRole::Leader || core.is_persisted() {
                 core.tick_fast_election();
                 core.node.tick();
-                core.reset_coalescing_support();
+                core.reset_heartbeat_responses();
                 core.send_extra_heartbeat();
             }
             core.drive_raft()

@@ -9,7 +9,6 @@ use storage::disk::read_exact_at;
 use storage::log::{LogReader, Slice};
 use storage::record_batch::{BatchHeader, HEADER_LEN};
 
-use super::idle::advertise_coalescing;
 use super::inbound::{PeerMessage, is_batch, matches_descriptor};
 use super::membership::strip_protobuf;
 use super::read_index::read_context_to_wire;
@@ -245,7 +244,6 @@ impl Replica {
 impl Core {
     fn prepare_outbound(&self, mut message: Message) -> Outbound {
         read_context_to_wire(&mut message);
-        advertise_coalescing(&mut message);
         let progress = self.node.raft.prs().get(message.to);
         // Send probes without batches: most are rejected, and all are while the follower waits for a snapshot.
         let is_probe = progress.is_some_and(|it| it.state == ProgressState::Probe && message.index > it.matched);

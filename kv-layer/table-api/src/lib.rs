@@ -1,7 +1,6 @@
 //! The table API without I/O: a typed [`Request`], its [`Reply`] or stream of [`Chunk`]s, and their JSON form.
 //!
-//! Every gateway decodes into these types. The JSON form is both the public HTTP API and the protocol between nodes, so it must stay
-//! compatible with earlier releases in both directions.
+//! Every gateway decodes into these types. The JSON form is both the public HTTP API and the protocol between nodes.
 
 #![forbid(unsafe_code)]
 

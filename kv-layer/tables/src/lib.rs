@@ -55,7 +55,7 @@ pub use store::{ACCEPT_LOSS, LossCheck, take_accept_loss};
 pub use store::{
     Decided, EarlierAttempt, Layout, MAX_BYTES_TOGETHER, MAX_KEY_BYTES, Memory, OnlyIf, Outcome, ReadSet, Row,
     SECRET_LEN, SchemaError, Schemas, UniqueState, UniqueValues, ValueCheck, Write, WriteId, check_change,
-    check_list_indexes, check_partitions, check_settings, has_valid_expiry,
+    check_settings, has_valid_expiry,
 };
 pub use store::{RowBlock, VIEW_CHECKPOINT_KEY, VIEW_SETTING, check_view_change, is_view, view_is_read_only};
 pub use store::{VIEW_OWNER_SETTINGS, redact_view_reason};

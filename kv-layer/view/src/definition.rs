@@ -282,9 +282,7 @@ impl Definition {
     }
 
     fn require_latest_value_by_source_key(&self, because: &str) -> Result<(), DefinitionError> {
-        let problem = format!(
-            "{because}, but without --upsert, which needs weir.version 3, aggregates and --key never retract an earlier record"
-        );
+        let problem = format!("{because}, but without --upsert, aggregates and --key never retract an earlier record");
         require(!self.has_own_keys(), &problem)
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use consensus::{FOUNDER, member_of};
 use node::metadata::Decision;
 use node::metadata::decide::{GivenUp, Registration, admit, give_up, reassign, register_broker};
+use node::metadata::features::WEIR;
 use node::metadata::image::Partition as Assignment;
 use node::metadata::image::{Broker, CORDONED, Image, ResourceType};
 use node::metadata::record::{BrokerEndpoint, ConfigRecord, Record, RemoveTopicRecord, TopicRecord};
@@ -339,6 +340,12 @@ impl World {
         }
         self.send_all();
     }
+}
+
+/// Whether the metadata has a level of `weir.version`. Most runs store one first, like the clusters that earlier releases
+/// created. It must have no effect.
+pub(super) fn has_stored_level(image: &Image) -> bool {
+    image.feature_level(WEIR.name) > 0
 }
 
 /// All partitions in the image, as (topic, index, assignment).

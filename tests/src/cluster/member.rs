@@ -61,6 +61,8 @@ pub(super) struct Member {
     passes: VecDeque<(FlushPass, u64, bool)>,
     has_ring: bool,
     has_second_dir: bool,
+    /// Whether a leader transfers its leadership before it removes itself.
+    transfers_before_removal: bool,
     /// Like `passes`, for the write-ahead ring's drain, which has its own thread.
     drain: Option<(FlushPass, u64, bool)>,
     /// Incremented on each process start.
@@ -98,6 +100,12 @@ impl Member {
             is_tiered: options.tiered.is_some(),
             has_ring: options.has_rings,
             has_second_dir: options.has_second_dir,
+            transfers_before_removal: options.tiered.is_some()
+                || options.has_tie_breakers
+                || options.rebalances
+                || options.has_quorum
+                || options.has_snapshots
+                || options.restarts,
             drain: None,
             incarnation: 0,
             paused_until: 0,
@@ -178,6 +186,9 @@ impl Member {
             further.dirs.push((PathBuf::from(SECOND), open.disk.clone()));
         }
         let node = open.run_with(further).map_err(|error| error.to_string())?;
+        if !self.transfers_before_removal {
+            node.skip_transfers_before_removal();
+        }
         if self.has_ring {
             node.use_rings(ring_settings(
                 (self.incarnation << 32) + self.incarnation * 7 + self.id as u64,

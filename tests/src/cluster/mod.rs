@@ -69,8 +69,7 @@ pub struct Options {
     pub has_snapshots: bool,
     /// Whether nodes have a second log directory. Its id is random, so the trace hash of such a run varies.
     pub has_second_dir: bool,
-    /// Whether the cluster is at feature level 2, nodes use controlled shutdown, and a rolling restart follows the
-    /// faults.
+    /// Whether nodes use controlled shutdown, and a rolling restart follows the faults.
     pub restarts: bool,
     /// The kind of topic, if the run has a model of its records and a remote store.
     pub tiered: Option<Workload>,

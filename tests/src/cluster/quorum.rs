@@ -6,11 +6,12 @@
 //! configuration, despite controller changes, the loss of a rack, a long outage and a disk replacement.
 
 use node::metadata::Decision;
-use node::metadata::features::{SUPPORTED, WEIR, has_level_2};
+use node::metadata::features::{SUPPORTED, WEIR};
 use node::metadata::image::{CORDONED, Image, ResourceType, Roles};
 use node::metadata::quorum::{Declaration, Quorum, VoterChange, change_voters};
 use node::metadata::record::Record;
 
+use super::admin::has_stored_level;
 use super::world::{Event, World};
 use crate::simulation::{Broken, Random};
 
@@ -83,7 +84,7 @@ impl World {
             return;
         };
         let features = |image: &Image| {
-            let missing = SUPPORTED.iter().chain([&WEIR]).filter(|_| !has_level_2(image));
+            let missing = SUPPORTED.iter().chain([&WEIR]).filter(|_| !has_stored_level(image));
             missing.map(|feature| feature.at_max()).collect::<Decision<()>>()
         };
         _ = controller.propose(features);

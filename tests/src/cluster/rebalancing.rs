@@ -9,13 +9,14 @@ use std::sync::Arc;
 
 use node::Node;
 use node::metadata::Decision;
-use node::metadata::features::{WEIR, has_level_2};
+use node::metadata::features::WEIR;
 use node::metadata::image::{Image, Partition as Assignment, ResourceType};
 use node::metadata::rebalance::{Command, Job, Settings, carry_out, is_moving};
 use node::metadata::record::{Record, TopicRecord};
 use storage::journal::GroupId;
 use uuid::Uuid;
 
+use super::admin::has_stored_level;
 use super::lossy_topic::FRAGILE;
 use super::world::{Event, World};
 use crate::simulation::{Broken, Random};
@@ -136,10 +137,10 @@ impl World {
             .expect("only runs with this feature schedule the event")
     }
 
-    /// Raises the feature level and creates the extra topics.
+    /// Stores a level of `weir.version` and creates the extra topics.
     fn prepare_rebalancing(&self, controller: &Node) {
         _ = controller.propose(|image| -> Decision<()> {
-            if !has_level_2(image) {
+            if !has_stored_level(image) {
                 return Decision::from_iter((image.features().count() > 0).then(|| WEIR.at_max()));
             }
             let is_due = image.topic_count() > 0 && image.topic(TABLE.0).is_none();

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use node::Node;
 use node::metadata::Decision;
-use node::metadata::features::{WEIR, has_level_2};
+use node::metadata::features::WEIR;
 use node::peers::{Demotions, LeaderTransfer};
 
-use super::admin::partitions_of;
+use super::admin::{has_stored_level, partitions_of};
 use super::world::{Event, World};
 use super::{Clients, Options};
 use crate::simulation::{Broken, Random};
@@ -58,9 +58,9 @@ impl World {
     /// Advances the shutdowns in progress, and occasionally starts another.
     pub(super) fn restart_nodes(&mut self) {
         self.at(self.now + STEP_MS, Event::Restart);
-        if let Some(controller) = self.controller().filter(|it| !has_level_2(&it.image())) {
+        if let Some(controller) = self.controller().filter(|it| !has_stored_level(&it.image())) {
             _ = controller.propose(|image| {
-                let level = (!has_level_2(image)).then(|| WEIR.at_max());
+                let level = (!has_stored_level(image)).then(|| WEIR.at_max());
                 Decision {
                     records: level.into_iter().collect(),
                     response: (),

@@ -6,13 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use node::metadata::features::{WEIR, has_level_2};
+use node::metadata::features::WEIR;
 use node::metadata::image::Image;
 use node::{Node, topic_id_of};
 use storage::disk::Disk;
 use uuid::Uuid;
 use weir_settings::SnapshotSettings;
 
+use super::admin::has_stored_level;
 use super::member::{DATA, Member};
 use super::world::{Event, World};
 use crate::simulation::{Broken, Random};
@@ -92,11 +93,11 @@ impl Snapshots {
 }
 
 impl World {
-    /// Raises `weir.version`, configures the nodes that have started, and compares their images.
+    /// Stores a level of `weir.version`, configures the nodes that have started, and compares their images.
     pub(super) fn tick_snapshots(&mut self) -> Result<(), Broken> {
         self.at(self.now + STEP_MS, Event::Snapshots);
         // The first registration sets Kafka's features only if there is no feature yet.
-        let is_due = |image: &Image| image.features().next().is_some() && !has_level_2(image);
+        let is_due = |image: &Image| image.features().next().is_some() && !has_stored_level(image);
         if let Some(controller) = self.controller().filter(|it| is_due(&it.image())) {
             _ = controller.propose(|image| is_due(image).then(|| WEIR.at_max()).into_iter().collect());
             self.send_all();

@@ -5,7 +5,7 @@
 
 use node::metadata::Decision;
 use node::metadata::decide::{TieBreakerPlacer, cancel_move, move_replicas};
-use node::metadata::features::{WEIR, has_level_2};
+use node::metadata::features::WEIR;
 use node::metadata::image::{Image, Partition as Assignment, ResourceType};
 use node::metadata::record::Record;
 use node::{Commit, Node};
@@ -13,7 +13,7 @@ use storage::journal::GroupId;
 use uuid::Uuid;
 
 use super::Clients;
-use super::admin::partitions_of;
+use super::admin::{has_stored_level, partitions_of};
 use super::lossy_topic::FRAGILE;
 use super::pending_requests::PendingWrite;
 use super::world::{Event, World};
@@ -31,12 +31,12 @@ impl World {
         topic == STRICT_TOPIC && self.tiering.is_none() && !self.options.moves && self.options.clients == Clients::Plain
     }
 
-    /// Raises `weir.version` if the run needs it. Returns whether topics can be created.
+    /// Stores a level of `weir.version` if the run needs it. Returns whether topics can be created.
     pub(super) fn allow_tie_breakers(&self, controller: &Node) -> bool {
-        if !self.options.has_tie_breakers || has_level_2(&controller.image()) {
+        if !self.options.has_tie_breakers || has_stored_level(&controller.image()) {
             return true;
         }
-        _ = controller.propose(|image| Decision::from_iter((!has_level_2(image)).then(|| WEIR.at_max())));
+        _ = controller.propose(|image| Decision::from_iter((!has_stored_level(image)).then(|| WEIR.at_max())));
         false
     }
 

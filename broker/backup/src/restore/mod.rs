@@ -27,7 +27,6 @@ use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use node::metadata::decide::seeding::{SeedLayout, SeedNodes};
-use node::metadata::features::finalize;
 use node::metadata::record::Record;
 use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
 use node::{NewDir, Seed, SeedTopic, topic_id};
@@ -242,12 +241,6 @@ async fn write_logs_and_metadata<O: RestoreSource>(
         partitions: topic.ranges.len() as i32,
     });
     let mut records = metadata::records(&plan.state, plan.producer_id, restore.node_id);
-    // Finalize `weir.version` if a unique index spans partitions: earlier releases would enforce it within each
-    // partition only.
-    let mut all = plan.topics.iter();
-    if all.any(|topic| tables::check_partitions(&topic.settings, topic.ranges.len()).is_err()) {
-        records.push(finalize());
-    }
     records.extend(more_records);
     let topics: Vec<_> = topics.chain(shares.share_state_topic(share_states)).collect();
     match &layout {

@@ -7,13 +7,12 @@ use clap::Args;
 use serde::Serialize;
 
 use super::{status, unknown_node_error};
-use crate::cluster_args::{ClientArgs, setting_in, tables_among};
+use crate::cluster_args::{ClientArgs, setting_in};
 use crate::error::{ToolError, bail, failed};
 use crate::output::{Cell, Page, Report, Table, id_list, plural, short_list};
 use client::ClientError;
 use client::admin::{ConfigChange, IfDeleted, Resource, TieBreakerChange, TieBreakerState, Topic, TopicPartition};
 use client::cluster::{Cluster, Node};
-use node::metadata::features::WEIR_VERSION;
 use node::metadata::image::CORDONED;
 use weir_balance::{BrokerState, Goal};
 
@@ -128,13 +127,8 @@ impl Report for UndoReport {
 }
 
 /// Returns the reassignments that empty `node`, and the partitions that must stay on it; those get another preferred
-/// leader. The partitions of each topic in `tables` remain colocated.
-fn plan_reassignments(
-    node: i32,
-    topics: &[Topic],
-    nodes: &[Node],
-    tables: &BTreeSet<String>,
-) -> (Vec<Reassignment>, Vec<String>) {
+/// leader.
+fn plan_reassignments(node: i32, topics: &[Topic], nodes: &[Node]) -> (Vec<Reassignment>, Vec<String>) {
     let broker = |id, rack, state| weir_balance::Broker {
         id,
         rack,
@@ -149,7 +143,6 @@ fn plan_reassignments(
         ..Default::default()
     };
     let topic = |it: &Topic| weir_balance::Topic {
-        together: tables.contains(&it.name),
         partitions: it.partitions.iter().map(partition).collect(),
     };
     let cluster = weir_balance::Cluster {
@@ -305,14 +298,8 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
         topics = cluster.topics().await?;
     }
     let topics = topics_after_reassignment(with_assigned_replicas(topics, &states), &cluster.reassigned().await?);
-    let features = cluster.describe().await?.features;
-    // Below `weir.version` 2, a query needs one node with the whole table, so its partitions must stay colocated.
-    let tables = match features.iter().any(|it| it.name == WEIR_VERSION && it.level >= 2) {
-        true => BTreeSet::new(),
-        false => tables_among(&cluster, &topics).await?,
-    };
     let eligible = uncordoned_nodes(&cluster, nodes).await?;
-    let (moved, stay) = plan_reassignments(args.node, &topics, &eligible, &tables);
+    let (moved, stay) = plan_reassignments(args.node, &topics, &eligible);
     let mut targets: Vec<(TopicPartition, Vec<i32>)> = moved
         .iter()
         .map(|it| ((it.topic.clone(), it.partition), it.replicas.clone()))
@@ -324,17 +311,10 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
         .collect();
     targets.sort();
     if !args.dry_run {
-        // Never split a topic across requests, because a table's partitions must stay colocated.
-        let mut left = &targets[..];
-        while !left.is_empty() {
-            let count = left.len().min(PARTITIONS_PER_REQUEST);
-            let last = &left[count - 1].0.0;
-            let rest = left[count..].iter().take_while(|((topic, _), _)| topic == last);
-            let (now, later) = left.split_at(count + rest.count());
+        for chunk in targets.chunks(PARTITIONS_PER_REQUEST) {
             cluster
-                .start_reassignment(now, Some(TieBreakerChange::Leave(args.node)), IfDeleted::Skip)
+                .start_reassignment(chunk, Some(TieBreakerChange::Leave(args.node)), IfDeleted::Skip)
                 .await?;
-            left = later;
         }
         let mut reported = 0;
         loop {
@@ -426,7 +406,7 @@ mod tests {
     }
 
     fn planned(replicas: &[&[i32]], nodes: &[Node]) -> (Vec<Vec<i32>>, Vec<String>) {
-        let (moved, stay) = plan_reassignments(2, &[topic(replicas)], nodes, &BTreeSet::new());
+        let (moved, stay) = plan_reassignments(2, &[topic(replicas)], nodes);
         (moved.into_iter().map(|it| it.replicas).collect(), stay)
     }
 
@@ -434,7 +414,7 @@ mod tests {
     fn plan_excludes_replicas_being_removed() {
         let leaving = BTreeMap::from([(("t".to_owned(), 0), vec![4])]);
         let topics = topics_after_reassignment(vec![topic(&[&[1, 2, 4]])], &leaving);
-        let (moved, _) = plan_reassignments(2, &topics, &[node(1, None), node(3, None)], &BTreeSet::new());
+        let (moved, _) = plan_reassignments(2, &topics, &[node(1, None), node(3, None)]);
         assert_eq!(moved[0].replicas, [1, 3]);
     }
 
@@ -478,18 +458,6 @@ mod tests {
         assert!(!is_needed(&["a", "a", "b", "c"]));
         assert!(!is_needed(&["a", "b", "b", "c", "d"]));
         assert!(!is_needed(&["a", "b", "c"]));
-    }
-
-    #[test]
-    fn keeps_table_partitions_colocated() {
-        let three = [node(1, None), node(2, None), node(3, None)];
-        let topics = [topic(&[&[2], &[2]])];
-        let of = |tables: &[&str]| {
-            let tables = tables.iter().map(|name| (*name).to_owned()).collect();
-            let (moved, _) = plan_reassignments(2, &topics, &three, &tables);
-            moved.into_iter().map(|it| it.replicas[0]).collect::<Vec<_>>()
-        };
-        assert_eq!((of(&[]), of(&["t"])), (vec![1, 3], vec![1, 1]));
     }
 
     #[test]

@@ -63,7 +63,7 @@ enum ClusterCommand {
     /// Each partition continues from its most complete surviving replica. Records that only the lost replicas had are gone, and their
     /// offsets are reused. Without --accept-loss, only prints the plan. If the cluster has no controller, start with --data-dir.
     Recover(recover::RecoverArgs),
-    /// Finalize a rolling upgrade and enable the newest transaction and group protocols
+    /// Raise Kafka's feature levels, which select the transaction and group protocols
     Upgrade(upgrade::UpgradeArgs),
 }
 

@@ -294,7 +294,7 @@ fn rejects_invalid_path_locked_directory_and_newer_format() {
     both(dir.path(), "is in use by");
     drop(lock);
     let meta = std::fs::read_to_string(dir.path().join("weir.meta")).unwrap();
-    std::fs::write(dir.path().join("weir.meta"), meta.replace("format=1", "format=9")).unwrap();
+    std::fs::write(dir.path().join("weir.meta"), meta.replace("format=8", "format=9")).unwrap();
     both(dir.path(), "was written by a newer release of Weir (format 9");
     both(
         &dir.path().join("t-0"),

@@ -1,8 +1,7 @@
 //! Fetches a cluster's tiered storage status, for every command that shows it.
 
 use client::Cluster;
-use client::admin::ClusterInfo;
-use node::metadata::features::{METADATA_VERSION, WEIR_VERSION};
+use node::metadata::features::WEIR;
 use weir_health::remote::{RemoteReport, remote_findings};
 use weir_health::{Facts, Finding, Severity};
 
@@ -13,18 +12,15 @@ use crate::output::OutputArgs;
 
 /// The topic setting that enables tiering.
 pub(crate) const TIERING_SETTING: &str = "remote.storage.enable";
-/// The start of the error that an older release returns for this endpoint.
-const UNKNOWN_PATH_ERROR_PREFIX: &str = "this port serves tables";
 
-/// The contacted broker gathers the report from all nodes. Returns `None` for Kafka, or a release without tiered
-/// storage.
+/// The contacted broker gathers the report from all nodes. Returns `None` for Kafka, which must not get an HTTP request.
 pub(crate) async fn fetch(cluster: &Cluster, args: &ClusterArgs) -> Result<Option<RemoteReport>, ToolError> {
-    if !may_serve_remote_report(&cluster.describe().await?) {
+    let features = cluster.describe().await?.supported;
+    if !features.iter().any(|it| it.name == WEIR.name) {
         return Ok(None);
     }
     match HttpClient::new(args)?.get("/cluster/remote").await {
         Ok(response) => response.json(),
-        Err(error) if error.reason().starts_with(UNKNOWN_PATH_ERROR_PREFIX) => Ok(None),
         Err(error) if error.reason().ends_with("400 Bad Request") => Err(failed!(
             "{}\n  the status of tiered storage needs http in weir.doors",
             error.reason()
@@ -69,15 +65,6 @@ pub(crate) async fn findings(cluster: &Cluster, args: &ClusterArgs, facts: &Fact
         }
         Err(_) => Vec::new(),
     }
-}
-
-/// Whether the cluster may serve a tiered storage report over HTTP. Kafka must not get an HTTP request. A standalone
-/// Weir broker does not advertise `weir.version`, so it is recognized by lacking UnregisterBroker, which Kafka with
-/// KRaft has.
-fn may_serve_remote_report(info: &ClusterInfo) -> bool {
-    let level = |name| info.supported.iter().find(|it| it.name == name).map(|it| it.level);
-    let can_unregister = info.apis.iter().any(|it| it.name == "UnregisterBroker");
-    level(WEIR_VERSION) >= Some(2) || (info.nodes.len() == 1 && level(METADATA_VERSION).is_some() && !can_unregister)
 }
 
 async fn has_tiered_topic(cluster: &Cluster, topics: &[&str]) -> bool {

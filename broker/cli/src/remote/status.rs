@@ -79,9 +79,7 @@ pub(super) async fn run(args: &Args) -> Result<(), ToolError> {
         existing_topic(&cluster, name).await?;
     }
     let report = report::fetch(&cluster, &args.cluster).await?;
-    let mut report = report.ok_or_else(|| {
-        ToolError::failed("this command needs a Weir broker with tiered storage, not Kafka or an earlier release")
-    })?;
+    let mut report = report.ok_or_else(|| ToolError::failed("this command needs a Weir broker, not Apache Kafka"))?;
     if let Some(name) = &args.topic {
         report.topics.retain(|it, _| it == name);
         report.faults.retain(|it| it.topic.as_ref().is_none_or(|it| it == name));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use clap::Args;
 use clap_complete::ArgValueCompleter;
 use client::admin::{NewTopic, Resource};
-use client::{ClientError, Cluster, ErrorCode};
+use client::{Cluster, ErrorCode};
 use model::columns::{self, Columns};
 use model::{Index, KeyFormat};
 use node::topic_id;
@@ -191,9 +191,6 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
             let needs = format!("this needs Create on '{}' and Read on '{}'", args.name, args.from);
             bail!("{}\n  {needs}", explain(&problem));
         }
-        Err(problem) if needs_upgrade(&problem) => {
-            bail!("this view needs weir.version 3: upgrade all nodes, then run `weir cluster upgrade`")
-        }
         Err(problem) => return Err(problem.into()),
     };
     args.client.show(&CreateReport {
@@ -203,10 +200,6 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
         definition,
         outcome,
     })
-}
-
-fn needs_upgrade(problem: &ClientError) -> bool {
-    problem.to_string().contains("weir.version 3")
 }
 
 impl CreateArgs {

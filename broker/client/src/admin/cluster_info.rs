@@ -69,13 +69,6 @@ impl Cluster {
         .await
     }
 
-    /// Returns the maximum level of a feature that a broker supports, or 0 if the feature is unknown to it.
-    pub async fn supported_level(&self, broker: i32, feature: &str) -> Result<i16, ClientError> {
-        let response = api_versions(&*self.broker(broker).await?).await?;
-        let found = response.supported_features.iter().find(|it| *it.name == *feature);
-        Ok(found.map_or(0, |it| it.max_version))
-    }
-
     pub async fn describe(&self) -> Result<ClusterInfo, ClientError> {
         let metadata = self
             .retry(Effect::None, async || self.metadata(Some(&[]), false).await)

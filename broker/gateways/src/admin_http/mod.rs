@@ -19,6 +19,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::serve::ListenerExt;
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 use weir_metrics::Metrics;
 use weir_network::authentication::Authenticator;
 use weir_network::host_check::{Guard, is_from_browser};
@@ -91,6 +92,31 @@ pub async fn serve(
             axum::serve(SniffingListener::new(listener).tap_io(|_| {}), service).await
         }
     }
+}
+
+/// Answers the probes of a node that cannot start yet, until the future is dropped. Each connection serves one request,
+/// so none outlives it.
+pub async fn serve_unready(
+    listener: TcpListener,
+    guard: Guard,
+    reason: watch::Receiver<Option<String>>,
+) -> io::Result<()> {
+    const CLOSE: [(&str, &str); 1] = [("connection", "close")];
+    async fn not_ready(State(reason): State<watch::Receiver<Option<String>>>) -> Response {
+        let waiting_for = reason.borrow().clone();
+        let report = ReadinessReport {
+            waiting_for,
+            troubled: Vec::new(),
+        };
+        (StatusCode::SERVICE_UNAVAILABLE, CLOSE, report.to_string()).into_response()
+    }
+    let is_loopback = listener.local_addr()?.ip().is_loopback();
+    let host_check = middleware::from_fn_with_state((Arc::new(guard), is_loopback), check_host);
+    let router = Router::new()
+        .route("/livez", get(async || (CLOSE, "alive\n")))
+        .fallback(not_ready);
+    let router: Router = router.layer(host_check).with_state(reason);
+    axum::serve(listener, router).await
 }
 
 fn router(readiness: Arc<dyn Readiness>, metrics: Arc<Metrics>) -> Router {

@@ -35,7 +35,7 @@ use weir_network::internal_client::InternalClient;
 use weir_network::peers::Cluster;
 
 use crate::service::{
-    ONE_REPLY_PARAM, Outcome, RequestContext, Result, TableService, idempotency, offload_request, wait_for_memory,
+    ONE_REPLY_PARAM, Outcome, RequestContext, Result, TableService, offload_request, wait_for_memory,
 };
 use crate::sql::Sql;
 use crate::{TableAuthorizer, remote_report};
@@ -171,12 +171,10 @@ impl Session {
             }
             None => Login::challenge(error_response(ApiError::new(401, "unauthorized", Login::ASKED))),
         };
-        if idempotency::is_supported(&self.gateway.service.authorizer.node) {
-            // Tells the client that it may retry a write that has an idempotency key.
-            response
-                .headers_mut()
-                .insert("weir-repeats", HeaderValue::from_static("once"));
-        }
+        // Tells the client that it may retry a write that has an idempotency key.
+        response
+            .headers_mut()
+            .insert("weir-repeats", HeaderValue::from_static("once"));
         weir_network::host_check::allow(&mut response, origin);
         response
     }

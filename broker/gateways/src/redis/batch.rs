@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use model::{Error, Result};
-use node::metadata::features::has_level_2;
 use tables::{BatchPause, CommandBatch, Topic, yield_now};
 use weir_network::audit::Ending;
 use weir_redis::batch_rows::{BatchRows, Effects};
@@ -346,7 +345,6 @@ fn execute_commands(
     rows.list_keys = in_pool.then_some(&list_keys);
     rows.is_inline = !in_pool;
     rows.can_stage = true;
-    rows.has_level_2 = inner.cluster.is_none() || has_level_2(&inner.node.image());
     let (commands, first) = match input {
         BatchInput::Commands(commands, first) => (commands, *first),
         BatchInput::Exec(queue, watched) => {

@@ -23,7 +23,7 @@ use super::runner::{BatchInput, Runner};
 use crate::service::Retry;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Retry interval for a client that cannot join a queue because the table has no leader or `weir.version` is below 2.
+/// Retry interval for a client that cannot join a queue because the table has no leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A blocking command that has found no element yet.
@@ -173,7 +173,7 @@ impl Runner {
                 let waiter = self.inner.waiters.add(table, command, &blocked.args, out.is_3);
                 self.wait_locally(command, blocked, waiter, out).await
             }
-            Some(Route::Node(node)) if self.inner.tables.can_gather() && !self.session.is_forwarded => {
+            Some(Route::Node(node)) if !self.session.is_forwarded => {
                 self.queue_at_node(command, blocked, node, out).await
             }
             _ => false,

@@ -85,9 +85,7 @@ impl Runner {
     }
 
     async fn delete_all(&mut self) -> Done {
-        // Nodes of earlier releases have only `DEL`, which conflicts with concurrent writes.
-        let is_supported = self.forwarder.is_none() || self.inner.tables.can_gather();
-        let (delete, mut cursor) = (Bytes::from(if is_supported { DELETE } else { "DEL" }), Bytes::from("0"));
+        let (delete, mut cursor) = (Bytes::from(DELETE), Bytes::from("0"));
         loop {
             let (next, keys) = self.scan_page(cursor).await?;
             let commands = Commands::from_arrays(keys.into_iter().map(|key| [delete.clone(), key]));

@@ -30,16 +30,15 @@ pub(super) const SET_SESSION_COMMAND: &[u8] = b"WEIR.FOR";
 pub(super) const KEY_STATE_COMMAND: &[u8] = b"WEIR.OFFSET";
 /// Passes the state that a key had at `WATCH`.
 pub(super) const WATCH_STATE_COMMAND: &[u8] = b"WEIR.AT";
-/// Runs `SCAN`, `KEYS` or `DBSIZE` on a set of partitions. Needs level 2 of `weir.version`.
+/// Runs `SCAN`, `KEYS` or `DBSIZE` on a set of partitions.
 pub(super) const PARTITION_QUERY_COMMAND: &[u8] = b"WEIR.PART";
-/// Runs a blocking command with a timeout in milliseconds, and waits if necessary. Needs level 2 of `weir.version`.
+/// Runs a blocking command with a timeout in milliseconds, and waits if necessary.
 pub(super) const BLOCK_COMMAND: &[u8] = b"WEIR.BLOCK";
-/// Names the client of the next `WEIR.BLOCK` by its node and id, and cancels its earlier one on any connection. Earlier releases reject
-/// it as an unknown command.
+/// Names the client of the next `WEIR.BLOCK` by its node and id, and cancels its earlier one on any connection.
 pub(super) const WAITER_COMMAND: &[u8] = b"WEIR.WAITER";
 /// Delivers a message to the receiving node's subscribers.
 pub(super) const PUBLISH_COMMAND: &[u8] = b"WEIR.PUBLISH";
-/// Requests the receiving node's part of a [listing](super::listing). Earlier releases reject it as an unknown command.
+/// Requests the receiving node's part of a [listing](super::listing).
 pub(super) const LIST_COMMAND: &[u8] = b"WEIR.LIST";
 /// Error prefix with which a node rejects a command that another node must serve.
 pub(super) const WRONG_NODE_ERROR: &str = "ELSEWHERE";

@@ -21,7 +21,7 @@ use crate::service::Retry;
 impl Runner {
     pub(super) fn needs_scatter_gather(&self, kind: KeyspaceCommand, args: &[Bytes]) -> bool {
         let (tables, name) = (&self.inner.tables, self.session.topic.name());
-        if self.session.is_forwarded || !tables.can_gather() || !self.inner.authorizer.topic_exists(name) {
+        if self.session.is_forwarded || !tables.is_clustered() || !self.inner.authorizer.topic_exists(name) {
             return false;
         }
         let continues_elsewhere =

@@ -25,26 +25,23 @@ const KEY_OVERHEAD: usize = 64;
 pub(super) enum KeyState {
     /// The key's record was at this offset.
     At(i64),
-    /// The key did not exist. `since` is its partition's end offset at that time, which nodes of earlier releases do
-    /// not report.
-    Absent { since: Option<i64> },
+    /// The key did not exist. `since` is its partition's end offset at that time.
+    Absent { since: i64 },
 }
 
 impl KeyState {
-    /// The inter-node encoding. Earlier releases treat any negative number as an absent key.
+    /// The inter-node encoding.
     pub(super) fn encode(self) -> i64 {
         match self {
             KeyState::At(offset) => offset,
-            KeyState::Absent { since } => since.map_or(-1, |since| -2 - since),
+            KeyState::Absent { since } => -1 - since,
         }
     }
 
     pub(super) fn decode(number: i64) -> Self {
         match number {
             0.. => KeyState::At(number),
-            _ => KeyState::Absent {
-                since: (number < -1).then(|| -2 - number),
-            },
+            _ => KeyState::Absent { since: -1 - number },
         }
     }
 
@@ -94,7 +91,7 @@ impl Runner {
     pub(super) async fn was_absent_key_created(&mut self, watched: &WatchedKeys, has_heads: bool) -> Result<bool> {
         let (mut here, mut elsewhere) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
         for (topic, key, state) in &watched.keys {
-            let KeyState::Absent { since: Some(since) } = *state else {
+            let KeyState::Absent { since } = *state else {
                 continue;
             };
             match self.inner.tables.written_at(topic.name(), key)? {
@@ -171,8 +168,7 @@ impl Runner {
             Some(_) => read_offsets(&topic, &keys).await?,
             None => read_offsets_cached(&topic, &keys).await?,
         };
-        let state =
-            |(offset, end): (Option<i64>, i64)| offset.map_or(KeyState::Absent { since: Some(end) }, KeyState::At);
+        let state = |(offset, end): (Option<i64>, i64)| offset.map_or(KeyState::Absent { since: end }, KeyState::At);
         Ok(keys.into_iter().zip(offsets.into_iter().zip(ends).map(state)).collect())
     }
 }
@@ -225,14 +221,8 @@ mod tests {
     fn encodes_absent_keys_as_negative_numbers() {
         for (state, number) in [
             (KeyState::At(0), 0),
-            (KeyState::Absent { since: None }, -1),
-            (KeyState::Absent { since: Some(0) }, -2),
-            (
-                KeyState::Absent {
-                    since: Some(i64::MAX - 1),
-                },
-                i64::MIN,
-            ),
+            (KeyState::Absent { since: 0 }, -1),
+            (KeyState::Absent { since: i64::MAX }, i64::MIN),
         ] {
             assert_eq!((state.encode(), KeyState::decode(number)), (number, state));
         }

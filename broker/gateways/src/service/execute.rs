@@ -210,7 +210,7 @@ impl TableService {
     }
 
     fn idempotency_key(&self, context: RequestContext<'_>) -> model::Result<Option<WriteId>> {
-        idempotency::parse_key(context.headers, &self.authorizer.node)
+        idempotency::parse_key(context.headers)
     }
 
     /// Rejects a write that would create a topic while that is disabled. Afterwards the table's value format is known.

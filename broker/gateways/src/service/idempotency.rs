@@ -11,8 +11,6 @@ use std::sync::Arc;
 use axum::http::{HeaderMap, HeaderValue};
 use bytes::Bytes;
 use model::{Error, Precondition, Result, Revision};
-use node::Node;
-use node::metadata::features::supports_security;
 use table_api::{ApiError, Change, Reply, RowChange, Transaction, Write, Written};
 use tables::{EarlierAttempt, TOO_FEW_REPLICAS, Topic, WriteId};
 
@@ -25,11 +23,6 @@ const MAX_KEY_BYTES: usize = 255;
 /// Maximum passes over a batch that races with another attempt of the same request.
 const MAX_BATCH_PASSES: usize = 4;
 
-/// Whether the cluster supports idempotency keys. An earlier release would apply a retry twice.
-pub(crate) fn is_supported(node: &Node) -> bool {
-    supports_security(&node.image())
-}
-
 /// The headers that make up the idempotency key.
 pub(crate) fn headers(all: &HeaderMap) -> HeaderMap {
     let of_key = all.iter().filter(|(name, _)| {
@@ -40,7 +33,7 @@ pub(crate) fn headers(all: &HeaderMap) -> HeaderMap {
     of_key.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
-pub(super) fn parse_key(headers: &HeaderMap, node: &Node) -> Result<Option<WriteId>> {
+pub(super) fn parse_key(headers: &HeaderMap) -> Result<Option<WriteId>> {
     let single = |name: &str| {
         let mut all = headers.get_all(name).iter();
         match (all.next(), all.next()) {
@@ -70,12 +63,6 @@ pub(super) fn parse_key(headers: &HeaderMap, node: &Node) -> Result<Option<Write
     if name.is_empty() || name.len() > MAX_KEY_BYTES {
         return Err(Error::invalid(format!(
             "an {KEY_HEADER} must have 1 to {MAX_KEY_BYTES} bytes, such as a UUID"
-        )));
-    }
-    if !is_supported(node) {
-        return Err(Error::invalid(format!(
-            "{KEY_HEADER} is not supported while the cluster may contain a node of an earlier release: upgrade all nodes, then run `weir \
-             cluster upgrade`"
         )));
     }
     let age_ms = age_ms.map(|age_ms| u32::try_from(age_ms).unwrap_or(u32::MAX));

@@ -3,7 +3,7 @@
 //! An unsupported version gets a version 0 response with UNSUPPORTED_VERSION that lists only ApiVersions (KIP-511), so
 //! that the client can retry. An empty or malformed client software name or version gets INVALID_REQUEST. A client that
 //! intends to reach another cluster or node gets REBOOTSTRAP_REQUIRED (KIP-1242). The features are those of
-//! [`SUPPORTED`]; `weir.version` is reported only in a cluster, to Weir's tools.
+//! [`SUPPORTED`]; [`WEIR`] is reported only to Weir's tools.
 //!
 //! The client metrics APIs are advertised only while a subscription exists. They are always served, because a client
 //! caches the versions for the life of its connection. The APIs that change cluster membership are advertised only in a
@@ -15,7 +15,7 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
-use node::metadata::features::{Feature, SUPPORTED, WEIR, WEIR_VERSION};
+use node::metadata::features::{Feature, SUPPORTED, WEIR};
 use node::metadata::image::Image;
 use weir_network::connection::{ClientSoftware, Outcome, Request};
 use weir_wire::{ApiSpec, Response};
@@ -58,7 +58,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         .filter(|spec| is_clustered || !CLUSTER_ONLY_APIS.iter().any(|key| spec.is(*key)));
     response.api_keys = advertised.map(version_entry).collect();
     if header.api_version >= FIRST_VERSION_WITH_FEATURES {
-        let weir_feature = (is_clustered && *body.client_software_name == *"weir").then_some(&WEIR);
+        let weir_feature = (*body.client_software_name == *"weir").then_some(&WEIR);
         add_features(&context.node.image(), header.api_version, weir_feature, &mut response);
     }
     reply(&request, &response, false)
@@ -97,10 +97,7 @@ fn add_features(image: &Image, version: i16, extra: Option<&Feature>, response: 
         (key.min_version, key.max_version) = (feature.min, feature.max);
         response.supported_features.push(key);
     }
-    for (name, level) in image
-        .features()
-        .filter(|(name, _)| extra.is_some() || *name != WEIR_VERSION)
-    {
+    for (name, level) in image.features().filter(|(name, _)| *name != WEIR.name) {
         let mut key = FinalizedFeatureKey::default();
         key.name = StrBytes::from_string(name.to_owned());
         (key.min_version_level, key.max_version_level) = (level, level);

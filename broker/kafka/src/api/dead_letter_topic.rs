@@ -8,7 +8,6 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopicConfig;
 use kafka_protocol::protocol::StrBytes;
-use node::metadata::features::supports_kafka_4_4;
 use node::metadata::image::ResourceType;
 use weir_coordinator::share::Refused;
 
@@ -42,14 +41,13 @@ fn must_create(context: &Context, topic: &str) -> Result<bool, Refused> {
 }
 
 async fn create(context: &Arc<Context>, topic: &str) -> Result<(), Refused> {
-    let opt_in = supports_kafka_4_4(&context.node.image()).then_some((TOPIC_OPT_IN_SETTING, "true"));
-    let configs = opt_in.into_iter().chain([("message.timestamp.type", "CreateTime")]);
+    let configs = [(TOPIC_OPT_IN_SETTING, "true"), ("message.timestamp.type", "CreateTime")];
     let configs = configs.map(|(name, value)| {
         CreatableTopicConfig::default()
             .with_name(StrBytes::from_static_str(name))
             .with_value(Some(StrBytes::from_static_str(value)))
     });
-    let result = own_topics::create(context, topic, configs.collect(), CREATE_TIMEOUT_MS).await;
+    let result = own_topics::create(context, topic, configs.into(), CREATE_TIMEOUT_MS).await;
     let result = result.ok_or(ResponseError::NotController)?;
     match ResponseError::try_from_code(result.error_code) {
         None | Some(ResponseError::TopicAlreadyExists) => Ok(()),

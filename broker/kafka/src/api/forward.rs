@@ -7,8 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
-use kafka_protocol::messages::{ApiKey, IncrementalAlterConfigsRequest, InitProducerIdRequest};
-use node::metadata::features::{has_level_2, supports_security};
+use kafka_protocol::messages::{ApiKey, IncrementalAlterConfigsRequest};
 use weir_config::BrokerConfig;
 use weir_network::connection::{ConnectionInfo, Outcome, Request, Service};
 use weir_network::peers::{Cluster, Forwarded, ForwardedRequests, RequestOrigin};
@@ -31,8 +30,8 @@ const CONTROLLER_APIS: [ApiKey; 20] = [
     ApiKey::AlterPartitionReassignments,
     ApiKey::ListPartitionReassignments,
     ApiKey::DescribeQuorum,
-    ApiKey::InitProducerId,
     ApiKey::UnregisterBroker,
+    ApiKey::UnregisterController,
     ApiKey::AddRaftVoter,
     ApiKey::RemoveRaftVoter,
     ApiKey::AlterUserScramCredentials,
@@ -51,11 +50,7 @@ const APIS_AWAITING_PROPAGATION: [ApiKey; 7] = [
     ApiKey::IncrementalAlterConfigs,
 ];
 /// The [`CONTROLLER_APIS`] that usually append nothing.
-const APIS_EXEMPT_FROM_TRANSFER_WAIT: [ApiKey; 3] = [
-    ApiKey::ListPartitionReassignments,
-    ApiKey::DescribeQuorum,
-    ApiKey::InitProducerId,
-];
+const APIS_EXEMPT_FROM_TRANSFER_WAIT: [ApiKey; 2] = [ApiKey::ListPartitionReassignments, ApiKey::DescribeQuorum];
 /// How long a metadata change waits while the controller cannot append, as during a leadership transfer.
 const MAX_TRANSFER_WAIT: Duration = Duration::from_secs(3);
 const TRANSFER_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -139,10 +134,6 @@ pub(super) fn is_forwarded(request: &Request) -> bool {
 }
 
 fn must_forward(context: &Context, request: &Request) -> bool {
-    if request.header.api.is(ApiKey::UnregisterController) {
-        // A controller of an earlier release would close the connection.
-        return context.cluster_if_not_controller().is_some() && super::unregister_controller::is_enabled(context);
-    }
     let controller_api = |_| CONTROLLER_APIS.iter().find(|key| request.header.api.is(**key));
     let Some(key) = context.cluster_if_not_controller().and_then(controller_api) else {
         return false;
@@ -155,20 +146,7 @@ fn must_forward(context: &Context, request: &Request) -> bool {
                 .any(|resource| resource.resource_type == BROKER_LOGGER)
         })
     };
-    match key {
-        ApiKey::IncrementalAlterConfigs => !alters_loggers(),
-        // A controller of an earlier release would close the connection.
-        ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter => has_level_2(&context.node.image()),
-        ApiKey::InitProducerId if context.cluster_if_reserving_ids().is_some() || context.node.lacks_controller() => {
-            false
-        }
-        // A request with a transactional id is handled by its transaction coordinator.
-        ApiKey::InitProducerId => {
-            let body = request.decode::<InitProducerIdRequest>();
-            body.is_ok_and(|body| body.transactional_id.is_none())
-        }
-        _ => true,
-    }
+    *key != ApiKey::IncrementalAlterConfigs || !alters_loggers()
 }
 
 /// Forwards a request. If no controller is known, the local handler returns its API's error for that.
@@ -185,20 +163,11 @@ pub(super) fn forward(context: &Arc<Context>, request: Request, handler: Handler
                 response.failed(failed).into()
             }
             Forwarded::NotSent => handler(&context, request),
-            // An older controller closes the connection on these APIs, so return the local handler's error.
-            Forwarded::Unknown if is_quota_or_scram_change(&request) && !supports_security(&context.node.image()) => {
-                handler(&context, request)
-            }
             Forwarded::Unknown => Outcome::Close(
                 "no response from the controller; the outcome of the forwarded request is unknown".into(),
             ),
         }
     })
-}
-
-fn is_quota_or_scram_change(request: &Request) -> bool {
-    let keys = [ApiKey::AlterClientQuotas, ApiKey::AlterUserScramCredentials];
-    keys.into_iter().any(|key| request.header.api.is(key))
 }
 
 /// Sends a client's request to the controller, with the client's identity.

@@ -14,14 +14,13 @@ use std::sync::{Arc, OnceLock};
 
 use consensus::BatchEnd;
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::{ApiKey, InitProducerIdRequest, InitProducerIdResponse, ProducerId};
+use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 use node::metadata::decide::SKIPPED_PRODUCER_IDS;
 use parking_lot::Mutex;
 use weir_coordinator::error_codes as errors;
-use weir_coordinator::service::{PeerRequest, transaction};
+use weir_coordinator::service::transaction;
 use weir_coordinator::transaction::{Producer, TransactionRequest};
 use weir_network::connection::{Outcome, Request};
-use weir_network::peers::{Forwarded, RequestOrigin};
 
 use super::metadata_change::{DEFAULT_TIMEOUT, await_committed};
 use super::{Context, reply};
@@ -34,7 +33,6 @@ const NO_ID: i64 = -1;
 const NO_EPOCH: i16 = -1;
 /// The first version whose clients understand PRODUCER_FENCED.
 const PRODUCER_FENCED_VERSION: i16 = 4;
-const SIZE_PREFIX_BYTES: usize = 4;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: InitProducerIdRequest = or_close!(request.decode());
@@ -65,34 +63,18 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 }
 
 async fn next_id(context: &Context) -> Result<i64, ResponseError> {
-    if context.cluster_if_reserving_ids().is_some() {
+    if context.cluster.is_some() {
         return context.next_reserved_id().await;
     }
     let id = tokio::time::timeout(DEFAULT_TIMEOUT, context.producer_ids.next(context)).await;
     id.unwrap_or(Err(ResponseError::RequestTimedOut))
 }
 
-/// Returns an unused producer id for a transaction coordinator. If the cluster's brokers keep no [reserve], the id
-/// comes from the controller.
+/// Returns an unused producer id for a transaction coordinator.
 pub(super) async fn allocate_id_for_coordinator(context: &Context) -> Result<i64, ResponseError> {
-    let controller = context.cluster_if_not_controller();
-    let Some(cluster) = controller.filter(|_| context.cluster_if_reserving_ids().is_none()) else {
-        return next_id(context)
-            .await
-            .map_err(|_| ResponseError::CoordinatorLoadInProgress);
-    };
-    let request = InitProducerIdRequest::default().with_transactional_id(None);
-    let call = PeerRequest::of(ApiKey::InitProducerId, PRODUCER_FENCED_VERSION, &request);
-    let response = match cluster.forward(RequestOrigin::default(), call.frame.clone()).await {
-        Forwarded::Answered(frame) if frame.len() > SIZE_PREFIX_BYTES => {
-            call.read(frame.slice(SIZE_PREFIX_BYTES..), PRODUCER_FENCED_VERSION)
-        }
-        _ => None,
-    };
-    let granted = response.filter(|response: &InitProducerIdResponse| response.error_code == 0);
-    granted
-        .map(|response| response.producer_id.0)
-        .ok_or(ResponseError::CoordinatorLoadInProgress)
+    next_id(context)
+        .await
+        .map_err(|_| ResponseError::CoordinatorLoadInProgress)
 }
 
 fn respond(request: &Request, result: Result<Producer, ResponseError>) -> Outcome {
@@ -133,7 +115,7 @@ struct ProducerIdBlocks {
 impl ProducerIds {
     /// Takes an id without waiting, if one is available.
     fn try_take_id(&self, context: &Context) -> Option<i64> {
-        match context.cluster_if_reserving_ids() {
+        match &context.cluster {
             Some(_) => context.take_reserved_id(),
             None => self.blocks.lock().try_take_id(context),
         }

@@ -11,7 +11,6 @@ use kafka_protocol::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
 };
 use kafka_protocol::protocol::StrBytes;
-use node::metadata::features::has_level_2;
 use node::metadata::quorum::{VoterChange, VoterChangeError, change_voters};
 use tokio::time::{sleep, timeout};
 use weir_network::connection::{Outcome, Request};
@@ -78,9 +77,6 @@ async fn apply_change(
         let message = "A standalone broker has no metadata quorum to change.";
         return Err(ApiError::new(ResponseError::UnsupportedVersion, message));
     }
-    if !has_level_2(&node.image()) {
-        return Err(to_api_error(VoterChangeError::NotUpgraded));
-    }
     if !node.is_controller() {
         let message = "The metadata quorum has no leader.";
         return Err(ApiError::new(ResponseError::NotLeaderOrFollower, message));
@@ -107,7 +103,6 @@ async fn apply_change(
 /// Uses the error code that Kafka returns in the same case.
 fn to_api_error(error: VoterChangeError) -> ApiError {
     let code = match error {
-        VoterChangeError::NotUpgraded => ResponseError::UnsupportedVersion,
         VoterChangeError::InProgress | VoterChangeError::NotReady(_) => ResponseError::RequestTimedOut,
         VoterChangeError::Duplicate(_) => ResponseError::DuplicateVoter,
         VoterChangeError::NotFound(_) | VoterChangeError::LastVoter(_) => ResponseError::VoterNotFound,

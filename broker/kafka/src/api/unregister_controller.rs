@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
-use node::metadata::features::{CONTROLLER_UNREGISTRATION, METADATA_VERSION};
 use node::metadata::image::Roles;
 use weir_network::connection::{Outcome, Request};
 
@@ -25,18 +24,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     reply(&request, &response, true)
 }
 
-/// Whether `metadata.version` allows this API.
-pub(super) fn is_enabled(context: &Context) -> bool {
-    context.node.image().feature_level(METADATA_VERSION) >= CONTROLLER_UNREGISTRATION
-}
-
 fn check_can_unregister(context: &Context, node_id: i32) -> Result<(), ApiError> {
     let image = context.node.image();
-    if !is_enabled(context) {
-        let message =
-            format!("This requires {METADATA_VERSION} {CONTROLLER_UNREGISTRATION}: run `weir cluster upgrade`.");
-        Err(ApiError::new(ResponseError::UnsupportedVersion, message))
-    } else if !context.node.is_controller() {
+    if !context.node.is_controller() {
         Err(ApiError::new(ResponseError::NotController, "No controller is active."))
     } else if node_id == context.config.load().node_id {
         Err(ApiError::invalid_request(

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use kafka_protocol::messages::UpdateFeaturesRequest;
-use node::metadata::features::{WEIR, WEIR_VERSION};
 use weir_network::connection::{Outcome, Request};
 
 use super::metadata_change::{DEFAULT_TIMEOUT, propose};
 use super::response_budget::check_count;
 use super::{Context, reply};
-use crate::controller::decide::{refuse_features, update_features};
+use crate::controller::decide::update_features;
 use crate::error_fields::ErrorFields;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
@@ -17,14 +16,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     or_close!(check_count(&context.limits, body.feature_updates.len()));
     let version = request.header.api_version;
     let change = propose(context, &request, |decide| {
-        let updates = body.feature_updates.iter().filter(|it| *it.feature == *WEIR_VERSION);
-        let level = updates.map(|it| it.max_version_level).max();
-        let raised = level.filter(|level| (decide.image.feature_level(WEIR_VERSION) + 1..=WEIR.max).contains(level));
-        let upgrade = context.cluster.as_ref().zip(raised);
-        match upgrade.and_then(|(cluster, level)| cluster.holds_back(decide.image, level)) {
-            Some(problem) => refuse_features(WEIR_VERSION, &problem),
-            None => update_features(decide.image, &body, version),
-        }
+        update_features(decide.image, &body, version)
     });
     let context = context.clone();
     Outcome::later(async move {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::error::ResponseError;
-use node::metadata::features::{NEEDS_LEVEL_2, NOT_UPGRADED, has_level_2, supports_security};
 use tokio::time::{sleep, timeout};
 use weir_config::users::UsersConfig;
 use zeroize::Zeroizing;
@@ -45,12 +44,7 @@ pub async fn make(context: &Arc<Context>) -> Result<(), FirstUserError> {
     }
     let result = async {
         let users = initial_users(&config)?;
-        let obstacle = creation_blocker(context, users.len());
         let task = tokio::spawn(create_with_retries(context.clone(), users));
-        if let Some(obstacle) = obstacle {
-            tracing::warn!("cannot create the first user {user} yet: {obstacle}");
-            return Ok(());
-        }
         match timeout(STARTUP_WAIT, task).await {
             Ok(Ok(Err(refused))) => Err(refused.to_string()),
             _ => Ok(()),
@@ -73,22 +67,12 @@ fn initial_users(config: &UsersConfig) -> Result<Vec<(String, Zeroizing<String>)
     Ok(users)
 }
 
-/// Why this many users cannot be created yet. Below `weir.version` 2, the controller may run a release that would
-/// create only the first.
-fn creation_blocker(context: &Context, users: usize) -> Option<&'static str> {
-    let image = context.node.image();
-    if !supports_security(&image) {
-        return Some(NOT_UPGRADED);
-    }
-    (users > 1 && context.cluster.is_some() && !has_level_2(&image)).then_some(NEEDS_LEVEL_2)
-}
-
 /// Retries until this node sees a user, or the controller rejects the credentials.
 async fn create_with_retries(context: Arc<Context>, users: Vec<(String, Zeroizing<String>)>) -> Result<(), ApiError> {
     let users: Vec<(&str, &str)> = users.iter().map(|it| (it.0.as_str(), it.1.as_str())).collect();
     let (user, mut is_granted) = (users[0].0, false);
     while !has_users(&context) {
-        if !is_granted && creation_blocker(&context, users.len()).is_none() {
+        if !is_granted {
             match context.add_first_users(&users).await {
                 Ok(()) => is_granted = true,
                 Err(error) if error.error == ResponseError::UnacceptableCredential => return Err(error),

@@ -7,7 +7,6 @@ use client::{ClientError, Cluster, Effect, ErrorCode};
 use futures_util::{StreamExt, stream};
 use kafka_protocol::messages::MetadataResponse;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use node::metadata::features::{WEIR, supports_level};
 use node::metadata::image::{Image, ResourceType};
 use node::metadata::quorum::topic_default;
 use weir_settings::{Origin, Settings};
@@ -46,9 +45,6 @@ pub(super) async fn sync_topics(
         is_controller_only,
         min_replicas: default_replicas(&settings, &link.node.image(), is_controller_only),
         brokers: link.node.image().replica_hosts().count(),
-        max_level: (0..=WEIR.max)
-            .rfind(|level| supports_level(&link.node.image(), *level))
-            .unwrap_or(0),
     };
     let wanted = response
         .topics

@@ -1,7 +1,6 @@
 //! Plans the changes that make a local topic match its source topic. No I/O.
 
 use client::admin::{ConfigChange, ConfigEntry, ConfigSource, NewTopic};
-use node::metadata::features::level_of_setting;
 use node::metadata::image::Overrides;
 use weir_settings::settings::checked_property;
 use weir_settings::topic::{Effective, TopicKind};
@@ -71,8 +70,6 @@ pub(crate) struct LocalCluster<'a> {
     /// `default.replication.factor`.
     pub(crate) min_replicas: usize,
     pub(crate) brokers: usize,
-    /// The highest level of `weir.version` that settings may need.
-    pub(crate) max_level: i16,
     /// The nodes' reports. Only fetched while a taken-over topic awaits verification.
     pub(crate) reports: &'a [Report],
 }
@@ -242,7 +239,7 @@ fn target_settings(
             let value = checked_property(property, name, text, &Origin::Request("topic")).ok()?;
             Some(local.is_controller_only || value != unset.inherited(property))
         });
-        match may_differ.filter(|_| level_of_setting(name, text) <= Some(local.max_level)) {
+        match may_differ {
             Some(may_differ) => wanted.push((name.clone(), (is_set || may_differ).then(|| text.clone()))),
             None => unsupported.push(format!("{name}={text}")),
         }

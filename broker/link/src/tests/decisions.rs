@@ -67,12 +67,11 @@ fn rejects_invalid_settings_and_hides_passwords() {
 }
 
 fn plan(link: &Definition, ours: Option<(usize, &[(&str, &str)])>) -> Result<topics::Plan, String> {
-    plan_on(false, 2, link, ours)
+    plan_on(false, link, ours)
 }
 
 fn plan_on(
     is_controller_only: bool,
-    max_level: i16,
     link: &Definition,
     ours: Option<(usize, &[(&str, &str)])>,
 ) -> Result<topics::Plan, String> {
@@ -115,7 +114,6 @@ fn plan_on(
             is_controller_only,
             min_replicas: 1,
             brokers: 2,
-            max_level,
             reports: &[],
         },
     )
@@ -126,15 +124,21 @@ fn mirror_inherits_source_broker_retention() {
     let planned = plan(&link(&[]).unwrap(), None).unwrap();
     let topic = planned.create.unwrap();
     let marked = [("weir.link", "prod"), ("weir.link.source", "cluster/topic")];
-    let expected = overrides(&[&marked[..], &[("retention.ms", "-1"), ("segment.ms", "5000")]].concat());
+    let mirrored = [
+        ("retention.ms", "-1"),
+        ("segment.ms", "5000"),
+        ("kv.columns", "id bigint"),
+    ];
+    let expected = overrides(&[&marked[..], &mirrored].concat());
     assert_eq!(Overrides::from_iter(topic.configs), expected);
     assert_eq!((topic.partitions, topic.replication_factor), (Some(4), Some(2)));
-    assert_eq!(planned.unsupported, ["confluent.placement=x", "kv.columns=id bigint"]);
+    assert_eq!(planned.unsupported, ["confluent.placement=x"]);
 
     let own = [
         ("segment.ms", "5000"),
         ("segment.bytes", "9999999"),
         ("kv.enable", "true"),
+        ("kv.columns", "id bigint"),
         ("min.insync.replicas", "1"),
         ("remote.log.copy.disable", "true"),
     ];
@@ -145,18 +149,8 @@ fn mirror_inherits_source_broker_retention() {
 }
 
 #[test]
-fn column_types_are_mirrored_after_the_cluster_is_finalized() {
-    let marked = [("weir.link", "prod"), ("weir.link.source", "cluster/topic")];
-    let set = ConfigChange::Set("kv.columns".into(), "id bigint".into());
-    for level in [2, 3] {
-        let planned = plan_on(false, level, &link(&[]).unwrap(), Some((4, &marked))).unwrap();
-        assert_eq!(planned.changes.contains(&set), level == 3);
-    }
-}
-
-#[test]
 fn dedicated_controller_sets_cleanup_policy_even_if_default() {
-    let planned = plan_on(true, 2, &link(&[]).unwrap(), None).unwrap();
+    let planned = plan_on(true, &link(&[]).unwrap(), None).unwrap();
     let configs = Overrides::from_iter(planned.create.unwrap().configs);
     assert_eq!(configs["cleanup.policy"], "delete");
     assert!(!configs.contains_key("segment.bytes"));

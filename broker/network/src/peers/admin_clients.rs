@@ -1,8 +1,7 @@
 //! Kafka's admin clients on the peer port, which is Kafka's controller listener.
 //!
 //! The first bytes distinguish clients from nodes. Without TLS, a Kafka request starts with its size and a peer
-//! handshake with a letter. With TLS, nodes offer [`ALPN`]. Earlier releases do not, so below `weir.version` 2 every
-//! TLS connection is treated as a node's.
+//! handshake with a letter. With TLS, nodes offer [`ALPN`].
 //!
 //! Invariant: an admin connection is handed over unread and unauthenticated, and gets none of a node's privileges.
 
@@ -11,7 +10,6 @@ use std::net::TcpStream;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use node::metadata::features::{NEEDS_LEVEL_2, has_level_2};
 use rustls::server::Acceptor;
 
 use super::Cluster;
@@ -52,13 +50,7 @@ impl Cluster {
         let config = self.live_config();
         let listener = config.as_ref().and_then(|config| config.listeners.controller.as_ref());
         let served = listener.zip(self.admin_clients.get());
-        // Admin clients need `weir.version` 2. Below it, nodes may not identify themselves by ALPN, and a new binary
-        // alone must not expose the peer port to clients.
-        let is_level_2 = self.node().is_some_and(|node| has_level_2(&node.image()));
         match (first[0], served) {
-            (KAFKA_FIRST_BYTE, Some(_)) if !is_level_2 => {
-                Err(io::Error::new(io::ErrorKind::PermissionDenied, NEEDS_LEVEL_2))
-            }
             (KAFKA_FIRST_BYTE, Some((_, handler))) => Ok(Some(handler)),
             (KAFKA_FIRST_BYTE, None) if config.is_none() => Err(io::Error::other("the node is still starting")),
             (KAFKA_FIRST_BYTE, None) => Err(io::Error::new(
@@ -66,7 +58,7 @@ impl Cluster {
                 ADMIN_NOT_SERVED_MESSAGE,
             )),
             (TLS_HANDSHAKE, Some((listener, handler))) if listener.protocol.has_tls() => {
-                Ok((is_level_2 && !is_peer_hello(socket, deadline)?).then_some(handler))
+                Ok((!is_peer_hello(socket, deadline)?).then_some(handler))
             }
             _ => Ok(None),
         }

@@ -34,18 +34,13 @@ pub(super) enum PeerRequest {
         life: Uuid,
         endpoints: Vec<Endpoint>,
         rack: Option<String>,
-        /// Number of additional log directories. Earlier releases omit it and have none.
-        #[serde(default)]
+        /// Number of additional log directories.
         further_dirs: u32,
-        /// Earlier releases neither send nor read it.
-        #[serde(default)]
-        settings: Option<DeclaredSettings>,
+        settings: DeclaredSettings,
     },
-    /// Wraps a request that an earlier release must not execute: it cannot parse this and disconnects.
-    OfLevel2(Box<PeerRequest>),
-    /// Asks the controller for a block of producer ids. Needs `weir.version` 2.
+    /// Asks the controller for a block of producer ids.
     AllocateProducerIds { node_id: i32 },
-    /// Asks a broker for some of its reserved producer ids. Needs `weir.version` 2.
+    /// Asks a broker for some of its reserved producer ids.
     ShareProducerIds,
     /// Downloads a partition's files from its leader.
     Files { topic_id: Uuid, partition: i32 },
@@ -55,13 +50,13 @@ pub(super) enum PeerRequest {
     Table { topic: String, change: TableChange },
     /// Waits until the node has applied the metadata below this offset.
     Applied { until: i64 },
-    /// Returns the node's [disk usage](node::metadata::rebalance::DiskUsage) as a JSON payload. Needs `weir.version` 2.
+    /// Returns the node's [disk usage](node::metadata::rebalance::DiskUsage) as a JSON payload.
     DiskUsage,
     /// Returns the partitions led by a third node that the sender cannot reach.
     LedBy { node_id: i32 },
-    /// [Relays](super::relay) this connection to a third node. Earlier releases disconnect.
+    /// [Relays](super::relay) this connection to a third node.
     Relay { node_id: i32 },
-    /// Announces a graceful shutdown of the sender's incarnation `life`. Earlier releases disconnect.
+    /// Announces a graceful shutdown of the sender's incarnation `life`.
     Stopping { node_id: i32, life: Uuid },
 }
 
@@ -72,8 +67,7 @@ pub struct RequestOrigin {
     pub listener: String,
     /// The client's address.
     pub client: String,
-    /// Omitted by releases without authentication.
-    #[serde(default)]
+    /// `None` for a broker's own request.
     identity: Option<security::Identity>,
 }
 
@@ -87,13 +81,9 @@ impl RequestOrigin {
         }
     }
 
-    /// The client's identity. If none was sent: a node for internal requests, otherwise anonymous.
+    /// The client's identity, or a node's for a broker's own request.
     pub fn identity(&self) -> security::Identity {
-        match &self.identity {
-            Some(identity) => identity.clone(),
-            None if self.listener.is_empty() => security::Identity::node(),
-            None => security::Identity::anonymous(),
-        }
+        self.identity.clone().unwrap_or_else(security::Identity::node)
     }
 }
 
@@ -151,8 +141,7 @@ pub(super) enum PeerResponse {
     /// This node is not the controller. Names the controller if known.
     NotController {
         controller: Option<i32>,
-        /// The controller's peer address. Earlier releases do not send it.
-        #[serde(default)]
+        /// The controller's peer address.
         address: Option<String>,
     },
     /// A permanent error.

@@ -4,13 +4,13 @@ mod gossip;
 mod handlers;
 mod join;
 mod leave;
-mod mixed_versions;
 mod peer_port;
 mod producer_ids;
 mod rebalancing;
 mod reload_tls;
 mod requests;
 mod roles;
+mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -22,13 +22,12 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use node::metadata::decide::is_out;
-use node::metadata::features::WEIR;
 use node::metadata::record::Directory;
-use node::{DataDirError, Node};
+use node::{DataDirError, Node, StartError};
 use parking_lot::{Condvar, Mutex};
 use security::tls::TlsError;
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use uuid::Uuid;
 use weir_config::{BrokerConfig, ClusterConfig, HostPort, TransferRates};
 
@@ -62,6 +61,8 @@ pub enum ClusterError {
     },
     #[error(transparent)]
     DataDir(#[from] DataDirError),
+    #[error(transparent)]
+    Start(#[from] Box<StartError>),
     #[error("cannot listen for other nodes on {address}: {source}: choose another with --peer-listen")]
     Listen { address: String, source: std::io::Error },
     /// The data directory belongs to a different cluster.
@@ -111,8 +112,8 @@ pub struct Cluster {
     own_address: Mutex<HostPort>,
     /// Whether this node has reached itself at an address in the bootstrap list.
     is_listed: AtomicBool,
-    /// The highest `weir.version` that each node of the bootstrap list supported when it was last polled.
-    listed_levels: Mutex<BTreeMap<i32, i16>>,
+    /// Why this node is not ready, if it has had to wait for its peers to be upgraded.
+    upgrade_status: watch::Sender<Option<String>>,
     /// Controller addresses learned from redirects. A joining node otherwise knows only its bootstrap list.
     controller_hints: Mutex<BTreeMap<i32, HostPort>>,
     pub(super) admin_clients: OnceLock<AdminHandler>,
@@ -163,7 +164,7 @@ impl Cluster {
             incarnation: Uuid::new_v4(),
             peer_port: peer_port::ListenerHandle::new(&listener).map_err(ClusterError::Threads)?,
             is_listed: AtomicBool::new(false),
-            listed_levels: Mutex::default(),
+            upgrade_status: watch::Sender::new(None),
             controller_hints: Mutex::default(),
             admin_clients: OnceLock::new(),
             own_address: Mutex::new(own_address),
@@ -314,7 +315,6 @@ impl Cluster {
                 epoch: (member.own >> 32) as u32,
             }),
             cluster_id: self.cluster_id(),
-            level: WEIR.max,
         }
     }
 
@@ -326,9 +326,6 @@ impl Cluster {
                 "node {} belongs to cluster {theirs}, but this node belongs to {ours}",
                 peer.node_id
             ));
-        }
-        if let Some(reason) = self.version_error(peer) {
-            return Some(reason);
         }
         let image = self.node()?.image().clone();
         let is_known = image.broker(peer.node_id).is_some();

@@ -8,9 +8,6 @@
 //!
 //! With TLS each HMAC also covers a key that is derived from the session. The listener proves its current secret, and the dialler
 //! proves the same one, if that is one of its [`Secrets`].
-//!
-//! The nonce starts with `level=` and an i16: the highest `weir.version` that the node supports. Older releases treat
-//! these bytes as random, so the handshake works during a rolling upgrade.
 
 use std::io::{self, Read, Write};
 
@@ -23,10 +20,8 @@ use super::secret::Secrets;
 use super::socket::PeerSocket;
 
 const MAGIC: &[u8; 8] = b"WEIRPEER";
-/// The peer protocol version, which must match on all nodes.
-const VERSION: u8 = 4;
-/// Marks a nonce that starts with the node's `weir.version`.
-const FEATURE_LEVEL_PREFIX: &[u8; 6] = b"level=";
+/// The peer protocol version, which must match on all nodes. Builds that share it can replace each other one node at a time.
+const VERSION: u8 = 5;
 /// Size of a greeting without the cluster id.
 const HEADER_LEN: usize = 8 + 1 + 1 + 32 + 4 + 16 + 16 + 4 + 1;
 const MAC_LEN: usize = 32;
@@ -52,8 +47,6 @@ pub(super) struct Identity {
     pub(super) directory: Directory,
     /// Empty before the node has joined.
     pub(super) cluster_id: String,
-    /// The highest `weir.version` that the node supports.
-    pub(super) level: i16,
 }
 
 impl Identity {
@@ -62,9 +55,7 @@ impl Identity {
         greeting.extend_from_slice(MAGIC);
         greeting.push(VERSION);
         greeting.push(purpose as u8);
-        greeting.extend_from_slice(FEATURE_LEVEL_PREFIX);
-        greeting.extend_from_slice(&self.level.to_be_bytes());
-        greeting.extend_from_slice(&rand::random::<[u8; 24]>());
+        greeting.extend_from_slice(&rand::random::<[u8; 32]>());
         greeting.extend_from_slice(&self.node_id.to_be_bytes());
         greeting.extend_from_slice(self.incarnation.as_bytes());
         greeting.extend_from_slice(self.directory.id.as_bytes());
@@ -121,17 +112,17 @@ fn read_greeting(wire: &mut PeerSocket) -> io::Result<(Vec<u8>, Identity, Purpos
         ));
     }
     if bytes[8] != VERSION {
-        return Err(invalid("the peer uses an incompatible version of the peer protocol"));
+        let message = format!(
+            "the peer runs another release (peer protocol {}, but {VERSION} here): all nodes need the same; see docs/operating/upgrading.md",
+            bytes[8]
+        );
+        return Err(io::Error::new(io::ErrorKind::Unsupported, message));
     }
     let purpose = match bytes[9] {
         1 => Purpose::Stream,
         2 => Purpose::Call,
         3 => Purpose::Client,
         _ => return Err(invalid("the peer requested an unknown connection type")),
-    };
-    let level = match &bytes[10..16] == FEATURE_LEVEL_PREFIX {
-        true => i16::from_be_bytes([bytes[16], bytes[17]]),
-        false => 0,
     };
     let node_id = i32::from_be_bytes(bytes[42..46].try_into().expect("4 bytes"));
     let incarnation = Uuid::from_slice(&bytes[46..62]).expect("16 bytes");
@@ -148,7 +139,6 @@ fn read_greeting(wire: &mut PeerSocket) -> io::Result<(Vec<u8>, Identity, Purpos
         incarnation,
         directory,
         cluster_id,
-        level,
     };
     Ok((bytes, identity, purpose))
 }

@@ -37,8 +37,6 @@ pub(super) struct Streams(Mutex<BTreeMap<i32, Arc<IncomingStream>>>);
 struct IncomingStream {
     stream: TcpStream,
     incarnation: Uuid,
-    /// The highest `weir.version` that the peer supports.
-    level: i16,
     /// When the last frame arrived; `None` after the stream has ended.
     last_seen: Mutex<Option<Instant>>,
     /// Locked while frames are delivered, so none is delivered after it is set to false.
@@ -52,14 +50,9 @@ impl IncomingStream {
 }
 
 impl Streams {
-    /// The highest `weir.version` that a node supports, or `None` if it is not alive.
-    pub(super) fn feature_level_of(&self, node_id: i32) -> Option<i16> {
-        let known = self.0.lock().get(&node_id).cloned()?;
-        known.is_alive().then_some(known.level)
-    }
-
     pub(super) fn is_alive(&self, node_id: i32) -> bool {
-        self.feature_level_of(node_id).is_some()
+        let known = self.0.lock().get(&node_id).cloned();
+        known.is_some_and(|known| known.is_alive())
     }
 
     /// Returns an error message if another live process has the peer's node id.
@@ -102,7 +95,9 @@ fn serve_connection(cluster: &Arc<Cluster>, socket: TcpStream, slot: HandshakeSl
     socket.set_nodelay(true)?;
     let from = socket.peer_addr()?.ip().to_string();
     let log_refusal = |error: &io::Error| {
-        if error.kind() == io::ErrorKind::PermissionDenied {
+        // A node that is not open yet reports the peers of another release itself, and its log has no rate limit.
+        let is_other_release = error.kind() == io::ErrorKind::Unsupported && cluster.node().is_some();
+        if error.kind() == io::ErrorKind::PermissionDenied || is_other_release {
             cluster.log_rejected(&from, error);
         }
     };
@@ -132,7 +127,6 @@ fn serve_connection(cluster: &Arc<Cluster>, socket: TcpStream, slot: HandshakeSl
     let incoming = Arc::new(IncomingStream {
         stream: stream.socket().try_clone()?,
         incarnation: peer.incarnation,
-        level: peer.level,
         last_seen: Mutex::new(Some(Instant::now())),
         is_current: Mutex::new(true),
     });
@@ -184,13 +178,9 @@ fn serve_connection(cluster: &Arc<Cluster>, socket: TcpStream, slot: HandshakeSl
 
 /// Serves the single request of an RPC connection.
 fn serve_call(cluster: &Cluster, mut stream: PeerSocket, peer: &Identity) -> io::Result<()> {
-    let (request, body) = match call::read(&mut stream)? {
-        (PeerRequest::OfLevel2(request), body) => (*request, body),
-        other => other,
-    };
+    let (request, body): (PeerRequest, _) = call::read(&mut stream)?;
     let rejection = match request {
-        PeerRequest::State => None,
-        PeerRequest::Join { .. } => cluster.version_error(peer),
+        PeerRequest::State | PeerRequest::Join { .. } => None,
         // All other requests require cluster membership. This node cannot verify that before it has joined, so the peer
         // must try another node.
         _ if cluster.cluster_id().is_empty() => {

@@ -1,4 +1,4 @@
-//! RPC between the view runtimes of two nodes. Needs `weir.version` 2, as views do.
+//! RPC between the view runtimes of two nodes.
 //!
 //! It uses [client connections](super::client_forwarding) that start with [`MAGIC`]. Each carries one request at a
 //! time, because requests wait for records and responses are large. Both are framed as `length u32 | bytes`.

@@ -55,12 +55,7 @@ impl Collection {
     /// Removes the elements in a range of ranks.
     pub(crate) fn remove_range(&mut self, rows: &mut dyn Rows, ranks: Range<u64>) -> Done {
         let count = ranks.end.saturating_sub(ranks.start);
-        let can_detach = match self.kind {
-            Kind::List | Kind::Stream => true,
-            // Earlier releases would mistake the record of a trimmed member for a live member.
-            Kind::Sorted => rows.has_level_2(),
-            Kind::Hash | Kind::Set => false,
-        };
+        let can_detach = matches!(self.kind, Kind::List | Kind::Stream | Kind::Sorted);
         if !can_detach || count <= ALWAYS_DELETE_INLINE || count <= MAX_DELETE_INLINE && rows.has_room() {
             return ranks.rev().try_for_each(|rank| self.remove(rows, rank).map(drop));
         }

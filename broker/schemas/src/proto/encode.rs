@@ -84,7 +84,7 @@ impl Proto {
                 "the schema has several messages: give the full name of one in \"{MESSAGE_TYPE_MEMBER}\""
             ))
         };
-        let (stored, outer) = match (stored, self.2.clone()) {
+        let (stored, outer) = match (stored, self.1.clone()) {
             (Some(stored), Some(outer)) if stored != outer => (stored, outer),
             (stored, outer) => return stored.or(outer).ok_or_else(ambiguous),
         };

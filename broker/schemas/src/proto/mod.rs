@@ -36,9 +36,8 @@ const SOURCE_CODE_INFO: u32 = 9;
 /// Estimated memory per message type, including imported types.
 const MEMORY_PER_MESSAGE_TYPE: usize = 16 << 10;
 
-/// A compiled file with its imports, whether it needed [`lenient`] compilation, and its only top-level message that no
-/// other message uses.
-pub(crate) struct Proto(FileDescriptor, bool, Option<MessageDescriptor>);
+/// A compiled file with its imports, and its only top-level message that no other message uses.
+pub(crate) struct Proto(FileDescriptor, Option<MessageDescriptor>);
 
 impl Proto {
     pub(crate) fn parse(text: &str, sources: &[Source<'_>]) -> Result<(Self, SchemaTextForms), Invalid> {
@@ -79,17 +78,13 @@ impl Proto {
                 text,
             };
             let outer = encode::outer_message(&file);
-            Ok((Proto(file, !is_strict, outer), forms))
+            Ok((Proto(file, outer), forms))
         };
         // The Protobuf libraries can panic on malformed descriptors from untrusted clients.
         let parsed = std::panic::catch_unwind(parse);
         parsed
             .unwrap_or_else(|_| Err("the descriptor is inconsistent".to_owned()))
             .map_err(Invalid)
-    }
-
-    pub(crate) fn needed_lenient_compile(&self) -> bool {
-        self.1
     }
 
     pub(crate) fn without_extensions(text: &str) -> Option<String> {

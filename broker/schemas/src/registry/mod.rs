@@ -21,7 +21,7 @@ pub use cache::SchemaCache;
 pub use error::{ApiError, Code};
 pub use record::Record;
 pub use request::{MAX_BODY_BYTES, ROOTS, Request, is_path};
-pub use route::{decide, decide_before_upgrade};
+pub use route::decide;
 pub use state::State;
 pub use values::{ValueError, Values};
 
@@ -73,8 +73,6 @@ struct RequestContext<'c> {
     state: &'c State,
     cache: &'c SchemaCache,
     permissions: &'c dyn Permissions,
-    /// If set, schemas that release 0.1 cannot parse are rejected with this reason.
-    not_upgraded: Option<&'c str>,
 }
 
 type Result<T, E = ApiError> = std::result::Result<T, E>;

@@ -109,12 +109,7 @@ impl SubmittedSchema {
             canonical.references.sort();
             canonical.references.dedup();
         }
-        let is_faithful = |(schema, _): (Schema, _)| {
-            (self.normalizes || schema.has_same_message_indexes(&self.schema))
-                && (self.schema.needed_lenient_compile()
-                    || !schema.needed_lenient_compile()
-                    || context.not_upgraded.is_none())
-        };
+        let is_faithful = |(schema, _): (Schema, _)| self.normalizes || schema.has_same_message_indexes(&self.schema);
         match canonical == self.definition
             || canonical.schema.len() <= MAX_SCHEMA_BYTES && parse(context.state, &canonical).is_ok_and(is_faithful)
         {
@@ -163,10 +158,6 @@ impl RequestContext<'_> {
             return self.version_response(subject, number, version);
         }
         let imports = self.check_writable(Some(subject))? == Mode::Import;
-        if let Some(reason) = self.not_upgraded.filter(|_| submitted.schema.needed_lenient_compile()) {
-            let problem = "protoc would refuse it, for example for a missing import; to store it anyway";
-            return Err(ApiError::invalid_schema(format!("{problem}, {reason}")));
-        }
         self.check_limits(subject)?;
         self.check_references(&submitted.definition.references, imports)?;
         let last = self.state.versions(subject, true).next_back();

@@ -17,25 +17,6 @@ pub fn decide(
         state,
         cache,
         permissions,
-        not_upgraded: None,
-    })
-}
-
-/// Like [`decide`], for a cluster that may have nodes of release 0.1. Rejects a new schema with `reason` if they could
-/// not parse it.
-pub fn decide_before_upgrade(
-    request: &Request,
-    state: &State,
-    cache: &SchemaCache,
-    permissions: &dyn Permissions,
-    reason: &str,
-) -> Result<Decision, ApiError> {
-    route(&RequestContext {
-        request,
-        state,
-        cache,
-        permissions,
-        not_upgraded: Some(reason),
     })
 }
 

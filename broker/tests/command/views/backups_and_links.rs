@@ -35,15 +35,6 @@ fn a_restored_view_continues_where_its_backup_ends() {
             .unwrap(),
     );
     assert_eq!(restored.code, Some(0), "{}", restored.err);
-    // Earlier releases must not open either directory.
-    for dir in [&old.data, &data] {
-        let meta = std::fs::read_to_string(dir.path().join("weir.meta")).unwrap();
-        assert!(
-            meta.lines()
-                .any(|line| line.starts_with("format") && line.ends_with('7')),
-            "{meta}"
-        );
-    }
     let new = Weir::open(data, &[]);
     feed(&new, "produce sales -K =", &sales(200..300));
     assert_eq!(rows(&new, "totals"), totals(300));

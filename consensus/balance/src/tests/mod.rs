@@ -31,7 +31,6 @@ fn topic(partitions: &[(&[i32], u64)]) -> Topic {
         ..Partition::default()
     };
     Topic {
-        together: false,
         partitions: partitions.iter().map(partition).collect(),
     }
 }
@@ -44,7 +43,6 @@ fn round_robin(partitions: i32, replicas: i32, brokers: i32, bytes: u64) -> Topi
         ..Partition::default()
     };
     Topic {
-        together: false,
         partitions: (0..partitions).map(partition).collect(),
     }
 }

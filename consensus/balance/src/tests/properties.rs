@@ -32,15 +32,12 @@ fn any_topic(brokers: usize) -> impl Strategy<Value = Topic> {
             pinned: pin == 0,
         });
         prop::collection::vec(partition, 1..14).prop_map(move |mut partitions| {
-            // Most tables have the same brokers throughout, but an operator may have moved some partitions.
+            // Some topics have the same brokers throughout.
             let first = partitions[0].replicas.clone();
             for partition in partitions.iter_mut().filter(|_| kind < 2) {
                 partition.replicas = first.clone();
             }
-            Topic {
-                together: kind < 3,
-                partitions,
-            }
+            Topic { partitions }
         })
     })
 }
@@ -72,7 +69,7 @@ fn any_cluster() -> impl Strategy<Value = Cluster> {
     })
 }
 
-/// A cluster without racks, full disks, tables or other constraints that could prevent an even assignment. All
+/// A cluster without racks, full disks or other constraints that could prevent an even assignment. All
 /// partitions have three replicas.
 fn free_cluster(partitions: std::ops::Range<usize>, bytes: std::ops::Range<u64>) -> impl Strategy<Value = Cluster> {
     (3..=6usize, 0..=4usize).prop_flat_map(move |(old, new)| {
@@ -81,10 +78,7 @@ fn free_cluster(partitions: std::ops::Range<usize>, bytes: std::ops::Range<u64>)
             bytes,
             ..Partition::default()
         });
-        let topic = prop::collection::vec(partition, partitions.clone()).prop_map(|partitions| Topic {
-            together: false,
-            partitions,
-        });
+        let topic = prop::collection::vec(partition, partitions.clone()).prop_map(|partitions| Topic { partitions });
         prop::collection::vec(topic, 1..6).prop_map(move |topics| cluster(&vec![""; old + new], topics))
     })
 }
@@ -198,7 +192,6 @@ proptest! {
     #[test]
     fn evacuation_preserves_rack_count(mut before in any_cluster(), goal in goals()) {
         before.brokers.iter_mut().for_each(|broker| broker.room = 1 << 40);
-        before.topics.iter_mut().for_each(|topic| topic.together = false);
         let (_, after) = planned(&before, goal);
         let state = |id: &i32| broker_of(&before, *id).state;
         let active = || before.brokers.iter().filter(|it| it.state == BrokerState::Active);
@@ -211,19 +204,6 @@ proptest! {
             let racks = BTreeSet::from_iter(old.replicas.iter().map(|id| &broker_of(&before, *id).rack));
             let left = racks.into_iter().filter(|rack| active().any(|it| it.rack == **rack));
             prop_assert!(racks_of(&before, new).0 >= left.count(), "{:?} became {:?}", old, new);
-        }
-    }
-
-    #[test]
-    fn table_partitions_stay_colocated(before in any_cluster(), goal in goals()) {
-        let (_, after) = planned(&before, goal);
-        let with_all = |topic: &Topic| {
-            let counts = counts_of(&before, topic).into_iter();
-            counts.filter(|count| *count == topic.partitions.len() as u64).count()
-        };
-        for (old, new) in before.topics.iter().zip(&after.topics).filter(|(old, _)| old.together) {
-            prop_assert!(with_all(new) >= with_all(old), "{:?} became {:?}", old, new);
-            prop_assert!(old.partitions.iter().all(|it| !it.pinned) || old == new);
         }
     }
 

@@ -2,9 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use storage::journal::GroupId;
-use uuid::Uuid;
-
 use super::{Refusal, RefusalKind};
 use crate::image::{Image, Partition};
 use crate::topic_name::INTERNAL_TOPICS;
@@ -101,43 +98,6 @@ fn choose_replicas(hosts: &[Host<'_>], leader: usize, count: usize) -> Vec<i32> 
         chosen.push(next.expect("there are as many brokers as replicas"));
     }
     chosen.iter().map(|index| hosts[*index].id).collect()
-}
-
-/// Colocates all partitions on the first partition's nodes and rotates the preferred leader, so that each of these
-/// nodes can serve any row of a table.
-pub fn together(partitions: Vec<Partition>) -> Vec<Partition> {
-    let nodes = partitions.first().map_or(Vec::new(), |first| first.replicas.to_vec());
-    let rotated = (0..partitions.len()).map(|index| {
-        let mut nodes = nodes.clone();
-        let shift = index % nodes.len().max(1);
-        nodes.rotate_left(shift);
-        Partition::created(&nodes, &nodes)
-    });
-    rotated.collect()
-}
-
-/// Rejects a table unless one node has all its partitions.
-pub fn check_together(partitions: &[Partition]) -> Result<(), Refusal> {
-    let has_all = |node: &i32| partitions.iter().all(|it| it.target().any(|has| has == *node));
-    match partitions
-        .first()
-        .is_none_or(|first| first.replicas.iter().any(has_all))
-    {
-        true => Ok(()),
-        false => Err(Refusal::new(
-            RefusalKind::Config,
-            "Until the cluster is upgraded, a table (kv.enable=true) needs one node with a replica of every partition. Run `weir \
-             cluster upgrade`, or reassign the partitions.",
-        )),
-    }
-}
-
-/// [`check_together`] for an existing topic. Tie-breakers do not count, because they are moved and removed
-/// independently.
-pub fn check_listed_together(image: &Image, topic_id: Uuid) -> Result<(), Refusal> {
-    let placements = (0..).map_while(|index| image.placement(GroupId::new(topic_id, index)));
-    let partitions: Vec<_> = placements.map(|it| Partition::created(&it.listed, &[])).collect();
-    check_together(&partitions)
 }
 
 /// Validates a manual assignment of one partition. `replication_factor` is that of the topic's other partitions, if
@@ -283,15 +243,5 @@ mod tests {
         }
         assert!(place(&image, 0, 0, 1, 4).is_err(), "two of four are not a majority");
         assert!(place(&image, 0, 0, 1, 5).is_err());
-    }
-
-    #[test]
-    fn table_partitions_are_colocated_with_rotating_leaders() {
-        let spread = [&[1, 2][..], &[2, 3], &[3, 1]].map(|nodes| Partition::created(nodes, nodes));
-        assert!(check_together(&spread).is_err());
-        let together = together(spread.into());
-        let nodes: Vec<_> = together.iter().map(|it| it.replicas.to_vec()).collect();
-        assert_eq!(nodes, [[1, 2], [2, 1], [1, 2]]);
-        assert!(check_together(&together).is_ok() && check_together(&[]).is_ok());
     }
 }

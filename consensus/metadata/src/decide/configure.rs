@@ -1,10 +1,6 @@
 //! Changes the configuration of a topic, broker, group, subscription or link.
 
-use super::assignment::check_listed_together;
-use super::{ConfigBudget, Context, Refusal, RefusalKind, is_table_config, needs_common_node};
-use crate::features::{
-    SETTINGS_OF_KAFKA_4_4, WEIR_VERSION, finalize, level_of_setting, supports_level, supports_security,
-};
+use super::{ConfigBudget, Context, Refusal, RefusalKind};
 use crate::image::{Overrides, ResourceType};
 use crate::record::{MAX_STRING_LEN, ProducerIdsRecord, Record};
 
@@ -24,14 +20,8 @@ pub fn configure<'a>(
     let current = context.image.overrides(kind, name);
     budget.check(kind, name, current, overrides)?;
     context.rules.validate(kind, name, overrides, current)?;
-    check_cluster_support(context, overrides)?;
-    let mut level = None;
-    if kind == ResourceType::Topic {
-        let topic = context.image.topic(name).ok_or_else(|| Refusal::no_topic(name))?;
-        level = required_feature_level(context, overrides, topic.partitions.len())?;
-        if needs_common_node(context.image, overrides) && !is_table_config(current) {
-            check_listed_together(context.image, topic.id)?;
-        }
+    if kind == ResourceType::Topic && context.image.topic(name).is_none() {
+        return Err(Refusal::no_topic(name));
     }
     let is_new_link = kind == ResourceType::Link && current.is_empty() && !overrides.is_empty();
     let skipped_ids = is_new_link.then(|| skip_producer_ids(context)).flatten();
@@ -40,7 +30,6 @@ pub fn configure<'a>(
     let changed = properties.filter(|property| overrides.get(*property) != current.get(*property));
     Ok(changed
         .map(|property| Record::config(kind, name, property, overrides.get(property)))
-        .chain(level)
         .chain(skipped_ids)
         .collect())
 }
@@ -60,38 +49,6 @@ fn skip_producer_ids(context: &Context<'_>) -> Option<Record> {
             next_producer_id,
         })
     })
-}
-
-/// Rejects settings that a node of an earlier release would not know.
-fn check_cluster_support(context: &Context<'_>, overrides: &Overrides) -> Result<(), Refusal> {
-    for (name, value) in overrides {
-        let level = level_of_setting(name, value).or(SETTINGS_OF_KAFKA_4_4.contains(&name.as_str()).then_some(2));
-        if let Some(level) = level.filter(|level| !supports_level(context.image, *level)) {
-            let message = format!(
-                "Cannot set {name}: this requires {WEIR_VERSION} {level}: upgrade all nodes, then run `weir cluster upgrade`."
-            );
-            return Err(Refusal::new(RefusalKind::Config, message));
-        }
-    }
-    Ok(())
-}
-
-/// Returns the feature level record that locks out earlier releases, if they would misread the topic. Fails if such a
-/// release may still be in the cluster.
-pub(super) fn required_feature_level(
-    context: &Context<'_>,
-    overrides: &Overrides,
-    partitions: usize,
-) -> Result<Option<Record>, Refusal> {
-    check_cluster_support(context, overrides)?;
-    if context.image.feature_level(WEIR_VERSION) >= 1 {
-        return Ok(None);
-    }
-    match context.rules.validate_partitions(overrides, partitions) {
-        Ok(()) => Ok(None),
-        Err(_) if supports_security(context.image) => Ok(Some(finalize())),
-        Err(refusal) => Err(refusal),
-    }
 }
 
 /// Rejects a name or value that is too long for a metadata record.

@@ -4,12 +4,8 @@ use std::collections::BTreeMap;
 
 use uuid::Uuid;
 
-use super::assignment::{check_room, check_together, manual, place, together};
-use super::configure::required_feature_level;
-use super::{
-    ConfigBudget, Context, MAX_PARTITIONS_PER_OPERATION, Refusal, RefusalKind, TieBreakerPlacer, TopicIds,
-    needs_common_node,
-};
+use super::assignment::{check_room, manual, place};
+use super::{ConfigBudget, Context, MAX_PARTITIONS_PER_OPERATION, Refusal, RefusalKind, TieBreakerPlacer, TopicIds};
 use crate::image::{Overrides, Partition, ResourceType};
 use crate::record::{Record, TopicRecord};
 use crate::topic_name::{CLUSTER_METADATA_TOPIC, is_internal_topic, validate_topic_name};
@@ -60,10 +56,6 @@ pub fn create_topic(
 
     let id = ids.next()?;
     let partitions = partitions_of(context, topic, id)?;
-    let level = required_feature_level(context, overrides, partitions.len())?;
-    if needs_common_node(context.image, overrides) {
-        check_together(&partitions)?;
-    }
     let limited_partitions = if is_limited { partitions.len() } else { 0 };
     check_room(existing, limited_partitions, context.settings.max_partitions)?;
     if !storage::host::IS_LINUX {
@@ -83,7 +75,6 @@ pub fn create_topic(
     );
     let mut placer = TieBreakerPlacer::new(context.image, context.rules.wants_tie_breakers());
     records.extend(placer.create(id, 0, &partitions));
-    records.extend(level);
     Ok(ValidatedTopic {
         id,
         records,
@@ -149,10 +140,6 @@ fn partitions_of(context: &Context<'_>, topic: &NewTopic, id: Uuid) -> Result<Ve
     }
     let first = 0;
     let placed = place(context.image, start_of(id), first, count, replication_factor);
-    let placed = match needs_common_node(context.image, &topic.configs) {
-        true => placed.map(together),
-        false => placed,
-    };
     placed.map_err(|error| match topic.replicas {
         None => error.with_note("The request specifies no replication factor, so default.replication.factor applies."),
         Some(_) => error,

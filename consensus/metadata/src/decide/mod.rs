@@ -27,7 +27,7 @@ pub use configure::{SKIPPED_PRODUCER_IDS, check_lengths, configure};
 pub use create_topic::{NewTopic, ValidatedTopic, check_name, create_topic, start_of, too_many_partitions};
 pub use decommission::{GivenUp, give_up};
 pub use internal_replicas::grow_internal_topics;
-pub use reassign::{awaits_whole_table, cancel_move, move_replicas, reassign, settle};
+pub use reassign::{cancel_move, move_replicas, reassign, settle};
 pub use recover_replica::renew;
 pub use refusal::{Refusal, RefusalKind};
 pub use register_broker::{Registration, admit, is_out, note_founder, register_broker, register_with_dirs, set_fenced};
@@ -56,12 +56,6 @@ pub trait ConfigRules {
         current: &Overrides,
     ) -> Result<(), Refusal>;
 
-    /// Fails if releases that predate `weir.version` cannot handle a topic with these overrides and this partition
-    /// count.
-    fn validate_partitions(&self, _overrides: &Overrides, _partitions: usize) -> Result<(), Refusal> {
-        Ok(())
-    }
-
     /// Whether partitions with two replicas get a [tie-breaker](Image::tie_breaker): `weir.tie.breakers.enable`.
     fn wants_tie_breakers(&self) -> bool {
         true
@@ -81,12 +75,6 @@ pub struct Context<'a> {
 /// Whether a topic is a table: the latest record of each key is a row.
 pub fn is_table(image: &Image, topic: &str) -> bool {
     is_table_config(image.overrides(ResourceType::Topic, topic))
-}
-
-/// Whether one node must have all partitions of a topic with these settings. Below level 2 of `weir.version`, nodes cannot gather a
-/// table's rows from each other.
-pub fn needs_common_node(image: &Image, overrides: &Overrides) -> bool {
-    is_table_config(overrides) && !crate::features::has_level_2(image)
 }
 
 /// Whether a topic with these settings is a table.

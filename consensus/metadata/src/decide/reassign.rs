@@ -112,41 +112,11 @@ pub fn settle(image: &Image, group: GroupId, partition_epoch: i32) -> Decision<(
     record.into_iter().chain(marked).collect()
 }
 
-/// Whether a table's partitions must keep their old replicas for now. Queries need one node with all partitions, so a
-/// target node must first catch up on all of them. `has_caught_up` takes a partition index and a node that is being
-/// added.
-pub fn awaits_whole_table(partitions: &[Partition], has_caught_up: impl Fn(i32, i32) -> bool) -> bool {
-    let gets_all = |node: &i32| partitions.iter().all(|it| it.target().any(|id| id == *node));
-    let has_all = |node: &i32| {
-        let mut partitions = partitions.iter().zip(0..);
-        partitions.all(|(it, index)| !it.adding_replicas.contains(node) || has_caught_up(index, *node))
-    };
-    let first = partitions.iter().take(1).flat_map(Partition::target);
-    let nodes: Vec<i32> = first.filter(gets_all).collect();
-    !nodes.is_empty() && !nodes.iter().any(has_all)
-}
-
 #[cfg(test)]
 mod tests {
     use uuid::Uuid;
 
     use super::*;
-
-    #[test]
-    fn table_keeps_old_replicas_until_new_node_has_all_partitions() {
-        let moved = |from: &[i32], to: &[i32]| {
-            let before = Partition::created(from, from);
-            applied(&before, reassign(&before, GROUP, to))
-        };
-        let disjoint = [moved(&[4, 5], &[1, 2]), moved(&[5, 4], &[2, 1])];
-        assert!(awaits_whole_table(&disjoint, |index, _| index == 0));
-        assert!(awaits_whole_table(&disjoint, |index, node| node == index + 1));
-        assert!(!awaits_whole_table(&disjoint, |_, node| node == 2));
-        let overlapping = [moved(&[4, 5], &[4, 2]), moved(&[5, 4], &[2, 4])];
-        assert!(!awaits_whole_table(&overlapping, |_, _| false));
-        let scattered = [moved(&[4], &[1]), moved(&[4], &[2])];
-        assert!(!awaits_whole_table(&scattered, |_, _| false));
-    }
 
     const GROUP: GroupId = GroupId::new(Uuid::from_u128(7), 0);
 

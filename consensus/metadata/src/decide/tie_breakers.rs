@@ -1,7 +1,7 @@
 //! Chooses the [tie-breakers](Image::tie_breaker) of partitions with two listed replicas.
 //!
 //! A tie-breaker goes to a running broker, in a third rack if there is one. Among those, a broker that already has the data comes
-//! first. It is never placed on a cordoned broker, and never below level 2 of `weir.version`.
+//! first. It is never placed on a cordoned broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,6 @@ use uuid::Uuid;
 use super::assignment::{Host, hosts_by_rack};
 use super::{move_replicas, start_of};
 use crate::Decision;
-use crate::features::has_level_2;
 use crate::image::{Image, Partition, TieBreakerEntry};
 use crate::rebalance::Job;
 use crate::record::Record;
@@ -45,7 +44,7 @@ impl<'i> TieBreakerPlacer<'i> {
     pub fn new(image: &'i Image, is_enabled: bool) -> Self {
         TieBreakerPlacer {
             image,
-            is_enabled: is_enabled && has_level_2(image),
+            is_enabled,
             hosts: hosts_by_rack(image),
             excluded: None,
             placed: BTreeMap::new(),

@@ -39,7 +39,7 @@ impl Roles {
         }
     }
 
-    /// The record that gives a node these roles. It requires [level 2](crate::features::has_level_2).
+    /// The record that gives a node these roles.
     pub fn record(self, node_id: i32) -> Record {
         let value = (self != Roles::Combined).then(|| self.name());
         Record::state(SECTION, &node_id.to_string(), value)

@@ -1,8 +1,7 @@
 //! Controller state: key-value entries for data that has no field in Kafka's records. Clients cannot read or set them.
 //!
 //! An entry is stored as a `ConfigRecord` with a Weir-specific resource type, whose resource name is the entry's
-//! section. Earlier releases reject that type, so entries require [level 2](crate::features::has_level_2) of
-//! `weir.version`.
+//! section.
 
 use std::sync::Arc;
 

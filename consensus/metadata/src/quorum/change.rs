@@ -10,7 +10,6 @@ use uuid::Uuid;
 
 use super::{ADDED, EXPLICIT_VOTERS_SECTION, Health, Quorum, QuorumState, REMOVED};
 use crate::Decision;
-use crate::features::NEEDS_LEVEL_2;
 use crate::image::{Image, Roles};
 use crate::record::Record;
 
@@ -27,9 +26,6 @@ pub struct VoterChange {
 /// Why the voters cannot be changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VoterChangeError {
-    /// Some node may run an earlier release.
-    #[error("{NEEDS_LEVEL_2}")]
-    NotUpgraded,
     /// Only one change may be in progress at a time.
     #[error("another change of the voters is in progress: retry")]
     InProgress,
@@ -70,7 +66,7 @@ fn voter_change_records(
     state: &QuorumState,
     change: VoterChange,
 ) -> Result<Vec<Record>, VoterChangeError> {
-    let quorum = Quorum::of(image).ok_or(VoterChangeError::NotUpgraded)?;
+    let quorum = Quorum::of(image).ok_or(VoterChangeError::InProgress)?;
     let node = change.node_id;
     let mut voters: BTreeSet<i32> = state.voters.iter().filter_map(|member| node_of(*member)).collect();
     match change.votes {

@@ -42,8 +42,7 @@ impl Declaration {
         self.list.insert(address(host, port));
     }
 
-    /// The records that store this declaration, or none if it is unchanged. They require [level
-    /// 2](crate::features::has_level_2).
+    /// The records that store this declaration, or none if it is unchanged.
     pub fn records(&self, image: &Image, node_id: i32) -> Vec<Record> {
         let list = Vec::from_iter(self.list.iter().map(String::as_str)).join(",");
         let defaults = self

@@ -60,7 +60,7 @@ pub struct Quorum<'a> {
 }
 
 impl<'a> Quorum<'a> {
-    /// `None` until a node has declared its settings, which requires level 2 of `weir.version`.
+    /// `None` until a node has declared its settings.
     pub fn of(image: &'a Image) -> Option<Self> {
         image.state_entries(VOTER_LISTS).next()?;
         let explicit = image

@@ -11,7 +11,6 @@ use super::queue::{ExecutorPass, MAX_MOVES_PER_PASS, Queue};
 use super::state::cancel;
 use super::{Facts, Job, JobState, UsageSource};
 use crate::Decision;
-use crate::features::has_level_2;
 use crate::image::Image;
 
 /// While a job has moves left, disk usage is at most this old.
@@ -66,7 +65,7 @@ impl Executor {
     /// [`Executor::advance`].
     pub fn prepare(&mut self, image: &Image, facts: &Facts<'_>, source: UsageSource<'_>) -> bool {
         let job = Job::running(image);
-        if !has_level_2(image) || (job.is_none() && !facts.settings.is_continuous && !moves::has_moves(image)) {
+        if job.is_none() && !facts.settings.is_continuous && !moves::has_moves(image) {
             *self = Executor::default();
             return false;
         }

@@ -1,7 +1,7 @@
 //! Rebalancing: the controller plans moves with [`weir_balance`] and executes them as ordinary reassignments.
 //!
 //! A rebalance is a [`Job`], which an operator starts or, with `weir.rebalance.enable`, the controller itself. The job and its
-//! moves in progress are in the controller state, so they need level 2 of `weir.version`. The rest of the plan is only in the
+//! moves in progress are in the controller state. The rest of the plan is only in the
 //! [`Executor`]'s memory: a new controller plans again.
 //!
 //! Invariant: a rebalance changes a partition that is being reassigned only if that reassignment is one of its own

@@ -119,7 +119,6 @@ fn planner_input(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &Di
         }
     };
     let topics = image.topics().map(|topic| Topic {
-        together: false,
         partitions: topic.groups().map(partition).collect(),
     });
     Cluster {

@@ -6,7 +6,6 @@ use super::moves;
 use super::report::Command;
 use crate::Decision;
 use crate::decide::{Refusal, RefusalKind};
-use crate::features::{NEEDS_LEVEL_2, has_level_2};
 use crate::image::Image;
 use crate::record::Record;
 
@@ -112,7 +111,6 @@ impl Job {
 pub fn carry_out(image: &Image, command: &Command) -> Decision<Result<(), Refusal>> {
     let reject = |message: &str| Decision::without_records(Err(Refusal::new(RefusalKind::Request, message)));
     let records = match *command {
-        _ if !has_level_2(image) => return reject(NEEDS_LEVEL_2),
         Command::Start {
             bytes_per_second: Some(0),
         } => return reject("the throttle must be at least 1 byte per second"),

@@ -7,7 +7,6 @@ use uuid::Uuid;
 
 use super::*;
 use crate::decide::{Registration, move_replicas, register_broker, set_fenced, settle};
-use crate::features::WEIR;
 use crate::image::{CORDONED, Image, Partition, ResourceType};
 use crate::record::{BrokerEndpoint, PartitionChangeRecord, Record, RemoveTopicRecord, TopicRecord};
 
@@ -51,7 +50,6 @@ impl Rig {
             lagging: None,
         };
         (1..=brokers).for_each(|id| rig.register(id));
-        rig.apply(vec![WEIR.at_max()]);
         rig
     }
 
@@ -522,11 +520,13 @@ fn continuous_rebalancing_yields_to_operators_and_converges() {
 }
 
 #[test]
-fn rebalance_start_requires_weir_version_2_and_positive_throttle() {
-    let start = |bytes_per_second| Command::Start { bytes_per_second };
-    for (image, command) in [(Image::empty("old"), start(None)), (Rig::new(2).image, start(Some(0)))] {
-        let decision = carry_out(&image, &command);
-        assert!(decision.response.is_err() && decision.records.is_empty());
-    }
+fn rebalance_start_requires_positive_throttle() {
+    let decision = carry_out(
+        &Rig::new(2).image,
+        &Command::Start {
+            bytes_per_second: Some(0),
+        },
+    );
+    assert!(decision.response.is_err() && decision.records.is_empty());
     assert_eq!(decode::<Command>(br#"{"start":{"bytes_per_second":-1}}"#), None);
 }

@@ -148,7 +148,7 @@ impl Record {
         })
     }
 
-    /// Whether the record is about users, tokens, ACLs or quotas, which earlier releases cannot read.
+    /// Whether the record is about users, tokens, ACLs or quotas.
     pub fn is_of_security(&self) -> bool {
         matches!(
             self,
@@ -160,33 +160,6 @@ impl Record {
                 | Record::RemoveUserScramCredential(_)
                 | Record::RemoveDelegationToken(_)
         )
-    }
-
-    /// Whether the record is a table setting that a release without `weir.version` would misread.
-    pub fn is_of_newer_tables(&self) -> bool {
-        let Record::Config(set) = self else { return false };
-        let is_text = |kind: &str| {
-            kind.trim_start()
-                .get(..4)
-                .is_some_and(|kind| kind.eq_ignore_ascii_case("text"))
-        };
-        match (&*set.name, set.value.as_deref().map(str::trim)) {
-            // An old release would not accept any record as a row.
-            ("kv.value", Some(value)) => value == "schema",
-            // An old release would ignore all indexes, even unique ones.
-            ("kv.indexes", Some(value)) => value.split(':').skip(1).any(is_text),
-            // An old release would look up keys in the wrong partitions.
-            ("kv.partitioner", Some(value)) => value == "fnv1a",
-            // An old release would not expire rows.
-            ("kv.ttl.ms", Some(value)) => value != "-1",
-            _ => false,
-        }
-    }
-
-    /// Whether the record configures a link or a mirror topic. Releases without `weir.version` know neither.
-    pub fn is_of_links(&self) -> bool {
-        let Record::Config(set) = self else { return false };
-        set.resource_type == ResourceType::Link.code() || set.name.starts_with("weir.link")
     }
 
     /// Encodes the value of the log record. Fails only if a string is too long, which decisions reject beforehand.

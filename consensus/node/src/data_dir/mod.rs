@@ -5,6 +5,10 @@
 //! written, except for the keyring of an encrypted directory. Each write-ahead ring that startup must replay has a line
 //! `ring=<directory id> <ring id>`. A directory with seeded partitions but no metadata has the line
 //! `joining=<directory id>` until its cluster has admitted it.
+//!
+//! There is one [`FORMAT`]. The readers of all other files also read what earlier formats stored, so the migration of a
+//! directory is the atomic replacement of `weir.meta`. It precedes every other write, and releases that lack the format
+//! refuse the directory from then on.
 
 pub(crate) mod new_dir;
 pub(crate) mod partition_dir;
@@ -16,28 +20,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use storage::disk::{Disk, read_file, replace_file};
-use storage::planted::Bug;
 use uuid::Uuid;
 
-/// The newest format that this release reads.
-pub const FORMAT: u32 = FORMAT_WITH_LEVEL_3;
-/// Topics may have column types and version 2 view definitions, which older releases would not apply.
-const FORMAT_WITH_LEVEL_3: u32 = 7;
-/// The metadata may use level 2 of `weir.version`, which older releases would mistake for corruption.
-pub(crate) const FORMAT_WITH_LEVEL_2: u32 = 6;
-/// Partitions may be in other log directories, where older releases would not find them.
-pub(crate) const FORMAT_WITH_MULTIPLE_DIRS: u32 = 5;
-/// The metadata may contain users, ACLs and quotas, which older releases would mistake for corruption.
-pub(crate) const FORMAT_WITH_SECURITY: u32 = 4;
-/// Logs may contain transactions. Older releases would treat aborted records as committed, even in compaction.
-pub(crate) const FORMAT_WITH_TRANSACTIONS: u32 = 3;
-/// The minimum format of a cluster node.
-const FORMAT_CLUSTERED: u32 = 2;
-/// The minimum format of a standalone node, which older releases can also read.
-const FORMAT_STANDALONE: u32 = 1;
-/// Added to the format number if the files are encrypted, which older releases would mistake for corruption.
+/// The format that this release writes. It reads all earlier ones.
+pub const FORMAT: u32 = 8;
+/// Added to the format number if the files are encrypted.
 const FORMAT_FLAG_ENCRYPTED: u32 = 100;
-/// Added to the format while a write-ahead ring may hold records that the segments lack. A clean shutdown removes it.
+/// Added to the format number while a write-ahead ring may hold records that the segments lack.
 const FORMAT_FLAG_RING: u32 = 1_000;
 
 /// The file that identifies a directory's cluster and node.
@@ -85,10 +74,10 @@ pub(crate) struct ListedRing {
 
 /// The decoded `format=` number, and the rings that require [`FORMAT_FLAG_RING`].
 #[derive(Debug, Clone, Default)]
-struct Format {
+pub(crate) struct Format {
     version: u32,
     is_encrypted: bool,
-    rings: Vec<ListedRing>,
+    pub(crate) rings: Vec<ListedRing>,
     /// See [`ClusterIdentity::joining_id`].
     joining: Option<Uuid>,
 }
@@ -108,8 +97,13 @@ impl Format {
         }
     }
 
+    /// Whether the directory exists, and has an earlier format.
+    pub(crate) fn is_outdated(&self) -> bool {
+        (1..FORMAT).contains(&self.version)
+    }
+
     fn number(&self) -> u32 {
-        let has_ring = !self.rings.is_empty() && !Bug::RingFormatNotRaised.is_planted();
+        let has_ring = !self.rings.is_empty();
         self.version + u32::from(self.is_encrypted) * FORMAT_FLAG_ENCRYPTED + u32::from(has_ring) * FORMAT_FLAG_RING
     }
 }
@@ -189,13 +183,13 @@ fn read_with_format(disk: &dyn Disk, dir: &Path) -> Result<Option<(Meta, Format)
     }
 }
 
-/// Opens the data directory, or initializes it with `new_cluster_id`. Also returns the write-ahead rings to replay.
+/// Opens the data directory, or initializes it with `new_cluster_id`. It does not migrate it.
 pub(crate) fn open(
     disk: &dyn Disk,
     dir: &Path,
     node_id: i32,
     new_cluster_id: &str,
-) -> Result<(Meta, Vec<ListedRing>), DataDirError> {
+) -> Result<(Meta, Format), DataDirError> {
     let io = |path: &Path| {
         let path = path.to_path_buf();
         move |source| DataDirError::Io { path, source }
@@ -224,7 +218,7 @@ pub(crate) fn open(
             dir.to_path_buf(),
             "it has one broker's partitions of an adopted or restored cluster: start it with --cluster, and the other nodes too".into(),
         )),
-        Some((meta, format)) => Ok((meta, format.rings)),
+        Some(found) => Ok(found),
         None => {
             let entries = disk.list(dir).map_err(io(dir))?;
             if entries.iter().any(|entry| entry.name == KAFKA_META) {
@@ -243,20 +237,15 @@ pub(crate) fn open(
                 place: None,
             };
             write(disk, dir, &meta)?;
-            Ok((meta, Vec::new()))
+            Ok((meta, Format::default()))
         }
     }
 }
 
-/// Durably writes `weir.meta`. Never lowers the format version.
+/// Durably writes `weir.meta`.
 pub fn write(disk: &dyn Disk, dir: &Path, meta: &Meta) -> Result<(), DataDirError> {
-    let min_version = if meta.place.is_some() {
-        FORMAT_CLUSTERED
-    } else {
-        FORMAT_STANDALONE
-    };
     let mut format = read_format(disk, dir)?;
-    (format.version, format.is_encrypted) = (format.version.max(min_version), disk.is_encrypted());
+    format.is_encrypted = disk.is_encrypted();
     write_with_format(disk, dir, meta, format)
 }
 
@@ -265,26 +254,21 @@ pub(crate) fn mark_joining(disk: &dyn Disk, dir: &Path, id: Uuid) -> Result<(), 
     change_format(disk, dir, |stored| stored.joining = Some(id))
 }
 
-/// The format that locks out the releases which lack this level of `weir.version`.
-pub(crate) fn format_of_level(level: i16) -> u32 {
-    match level {
-        ..=0 => FORMAT_STANDALONE,
-        1 => FORMAT_WITH_SECURITY,
-        2 => FORMAT_WITH_LEVEL_2,
-        _ => FORMAT_WITH_LEVEL_3,
-    }
+/// Whether the directory has an earlier format, so that the release that wrote it can still open it.
+pub fn needs_migration(disk: &dyn Disk, dir: &Path) -> Result<bool, DataDirError> {
+    Ok(read_format(disk, dir)?.is_outdated())
 }
 
-/// Durably raises the format version, which locks out older releases. Logs the upgrade unless the directory is new.
-pub(crate) fn raise_format(disk: &dyn Disk, dir: &Path, format: u32, is_new: bool) -> Result<(), DataDirError> {
-    if read_format(disk, dir)?.version >= format {
-        return Ok(());
-    }
-    change_format(disk, dir, |stored| stored.version = format)?;
-    if !is_new {
+/// Durably gives the directory the current [`FORMAT`], unless it has it.
+///
+/// If the process is killed between the rename and the sync of the directory, the next start finds the new format but
+/// it is not durable yet. Opening the journal syncs the directory again, before anything else is written.
+pub fn migrate(disk: &dyn Disk, dir: &Path) -> Result<(), DataDirError> {
+    if needs_migration(disk, dir)? {
+        change_format(disk, dir, |_| {})?;
         tracing::info!(
-            format,
-            "upgraded the data directory format; releases that do not support it can no longer open the directory"
+            format = FORMAT,
+            "migrated the data directory; earlier releases can no longer open it"
         );
     }
     Ok(())
@@ -331,7 +315,8 @@ fn read_format(disk: &dyn Disk, dir: &Path) -> Result<Format, DataDirError> {
     Ok(Format::parse(format.unwrap_or(0), &text))
 }
 
-fn write_with_format(disk: &dyn Disk, dir: &Path, meta: &Meta, format: Format) -> Result<(), DataDirError> {
+fn write_with_format(disk: &dyn Disk, dir: &Path, meta: &Meta, mut format: Format) -> Result<(), DataDirError> {
+    format.version = FORMAT;
     let (format, rings, joining) = (format.number(), format.rings, format.joining);
     let (cluster_id, node_id) = (&meta.cluster_id, meta.node_id);
     let mut text = format!("format={format}\ncluster.id={cluster_id}\nnode.id={node_id}\n");
@@ -353,7 +338,7 @@ fn parse_meta(text: &str, dir: &Path, path: &Path) -> Result<(Meta, Format), Dat
     let unreadable = || DataDirError::Unreadable(path.to_path_buf());
     let found: u32 = parse_property(text, "format").ok_or_else(unreadable)?;
     let format = Format::parse(found, text);
-    if found > FORMAT && !(format.number() == found && (FORMAT_STANDALONE..=FORMAT).contains(&format.version)) {
+    if found > FORMAT && !(format.number() == found && (1..=FORMAT).contains(&format.version)) {
         return Err(DataDirError::Future {
             dir: dir.to_path_buf(),
             found,

@@ -2,10 +2,10 @@
 //!
 //! `weir.dirs` in the first directory holds `cluster.id`, `node.id`, a random `set.id`, and `dir=<id> <path>` for each
 //! secondary directory, followed by `replaced=<id>` for each directory that it replaced. A secondary directory's
-//! `weir.meta` holds a `format` that locks out older releases, the same three ids, its own `dir.id`, and the first
+//! `weir.meta` holds the `format` of that file, the same three ids, its own `dir.id`, and the first
 //! directory's path as `first`.
 //!
-//! Write order: the first directory's format; `weir.dirs` with the set id; a new directory's `weir.meta`; its line in
+//! Write order: `weir.dirs` with the set id; a new directory's `weir.meta`; its line in
 //! `weir.dirs`. Each step is durable before the next, and all are durable before the journal refers to the directory.
 
 use std::io;
@@ -16,10 +16,12 @@ use uuid::Uuid;
 
 use super::whole;
 use crate::data_dir::partition_dir::is_partition_name;
-use crate::data_dir::{DataDirError, FORMAT_WITH_MULTIPLE_DIRS, KAFKA_META, META};
+use crate::data_dir::{DataDirError, KAFKA_META, META};
 
 /// The file that lists a node's secondary log directories.
 pub const ROSTER: &str = "weir.dirs";
+/// The format of a secondary directory's `weir.meta`. The format of the data is in the first directory.
+const SECONDARY_FORMAT: u32 = 5;
 
 /// A node's secondary log directories: all but the first of `log.dirs`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -172,7 +174,7 @@ impl Roster {
     pub(crate) fn write_dir_meta(&self, disk: &dyn Disk, dir: &Path, id: Uuid, first: &Path) -> io::Result<()> {
         let (ids, first) = (self.id_properties(), whole(first));
         let text = format!(
-            "format={FORMAT_WITH_MULTIPLE_DIRS}\n{ids}dir.id={id}\nfirst={}\n",
+            "format={SECONDARY_FORMAT}\n{ids}dir.id={id}\nfirst={}\n",
             first.display()
         );
         let is_marked = read_text(disk, &dir.join(META))?.as_ref() == Some(&text);

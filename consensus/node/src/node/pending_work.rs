@@ -8,8 +8,6 @@ use storage::log::LocalRetention;
 use super::Node;
 use crate::base::watchdog::{Pending, Work};
 use crate::maintenance::newest_timestamp;
-use crate::metadata::decide::is_table;
-use crate::metadata::features::has_level_2;
 use crate::metadata::image::Image;
 use crate::store::partition::Partition;
 
@@ -128,10 +126,7 @@ impl Node {
     fn pending_reassignment(&self, partition: &Partition, image: &Image) -> Option<Pending> {
         partition.leader_epoch()?;
         let wanted = image.partition(partition.id).filter(|it| it.is_changing())?;
-        // Before level 2, the partitions of a table wait for each other.
-        let defers_promotion = is_table(image, &partition.topic) && !has_level_2(image);
-        (!defers_promotion && !self.has_follower_catching_up(partition))
-            .then(|| REASSIGNMENT_STALLED.at(wanted.partition_epoch.into()))
+        (!self.has_follower_catching_up(partition)).then(|| REASSIGNMENT_STALLED.at(wanted.partition_epoch.into()))
     }
 
     /// A follower that is catching up reports its own progress to its watchdog.

@@ -13,13 +13,9 @@ use uuid::Uuid;
 use super::metadata_batches::{CommittedLog, corrupt};
 use super::metadata_log::{AppendedState, MetadataError, Proposal, ReplayedState};
 use super::metadata_snapshot::load_newest;
-use crate::data_dir::{DataDirError, FORMAT_WITH_SECURITY, format_of_level, raise_format};
 use crate::metadata::Decision;
-use crate::metadata::features::{
-    WEIR_VERSION, finalize, has_level_2, level_of_setting, supports_level, supports_security, weir_version,
-};
 use crate::metadata::image::Image;
-use crate::metadata::record::{Record, SnapshotPart};
+use crate::metadata::record::SnapshotPart;
 use crate::store::context::NodeContext;
 use crate::store::partition::{HostedPartitions, Partition};
 
@@ -41,8 +37,6 @@ pub(crate) struct Metadata {
     pub(crate) deleted: Mutex<BTreeSet<Uuid>>,
     /// The offset up to which the image is applied, and its topics opened.
     applied: watch::Sender<i64>,
-    /// A lower bound of the data directory's format version. Locked while the format is raised.
-    format: Mutex<u32>,
 }
 
 impl Metadata {
@@ -56,7 +50,6 @@ impl Metadata {
             appended: Mutex::new(AppendedState { state, epoch: None }),
             deleted: Mutex::default(),
             applied: watch::Sender::new(0),
-            format: Mutex::new(0),
         }
     }
 
@@ -155,34 +148,7 @@ impl Metadata {
             decide(&self.image.load());
             return Err(error);
         }
-        let mut decision = decide(&appended.state.image);
-        if !has_level_2(&appended.state.image) && decision.records.iter().any(Record::is_state) {
-            return Err(MetadataError::NotUpgraded);
-        }
-        let is_new = |record: &Record| record.is_of_security() || record.is_of_newer_tables() || record.is_of_links();
-        if appended.state.image.feature_level(WEIR_VERSION) == 0 && decision.records.iter().any(is_new) {
-            if !supports_security(&appended.state.image) {
-                return Err(MetadataError::NotUpgraded);
-            }
-            // Raise the format before writing the record, which an older release would mistake for corruption.
-            self.require_format(FORMAT_WITH_SECURITY, context)?;
-            decision.records.push(finalize());
-        }
-        let is_setting = |record: &Record| matches!(record, Record::Config(_));
-        if decision.records.iter().any(is_setting) && decision.records.contains(&finalize()) {
-            // Also raise it before writing settings that an older release would misread.
-            self.require_format(FORMAT_WITH_SECURITY, context)?;
-        }
-        let needed_levels = decision.records.iter().filter_map(|record| match record {
-            Record::Config(set) => level_of_setting(&set.name, set.value.as_deref()?),
-            _ => None,
-        });
-        let (image, level) = (&appended.state.image, needed_levels.max().unwrap_or(0));
-        if image.feature_level(WEIR_VERSION) < level && supports_level(image, level) {
-            // A standalone broker raises `weir.version` with the first setting that needs it, and no further.
-            self.require_format(format_of_level(level), context)?;
-            decision.records.push(weir_version(level));
-        }
+        let decision = decide(&appended.state.image);
         appended.propose(&log, decision, context.clock.wall_ms())
     }
 
@@ -199,17 +165,6 @@ impl Metadata {
         let before = appended.state.clone();
         let end = appended.append_part(&log, (epoch, part), context.clock.wall_ms())?;
         Ok((before, end.offset))
-    }
-
-    /// Raises the data directory's format to at least `format`, which locks out older releases.
-    pub(crate) fn require_format(&self, format: u32, context: &NodeContext) -> Result<(), DataDirError> {
-        let mut current = self.format.lock();
-        if *current < format {
-            let _only_writer = context.meta_lock.lock();
-            raise_format(&*context.disk, &context.data_dir, format, context.is_new)?;
-            *current = format;
-        }
-        Ok(())
     }
 
     /// Resets the appended image at the start of each leader epoch. After an error, nothing may be appended.

@@ -12,9 +12,7 @@ use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch, Records};
 
 use super::metadata_batches::{BatchSource, OfflineLog, corrupt};
 use super::metadata_snapshot::{SnapshotProgress, load_newest};
-use crate::data_dir::DataDirError;
 use crate::metadata::Decision;
-use crate::metadata::features::NOT_UPGRADED;
 use crate::metadata::image::{History, Image, ImageBuilder, ImageError};
 use crate::metadata::record::{Record, RecordError, SnapshotPart};
 use crate::store::partition::Partition;
@@ -40,12 +38,6 @@ pub enum MetadataError {
     /// The applied index cannot be written to the journal.
     #[error(transparent)]
     Journal(JournalError),
-    /// Some node may not be able to read the records.
-    #[error("{NOT_UPGRADED}. The same applies to links, text indexes, kv.ttl.ms and kv.value=schema")]
-    NotUpgraded,
-    /// The data directory's format cannot be raised.
-    #[error(transparent)]
-    Format(#[from] DataDirError),
     /// A record cannot be encoded.
     #[error(transparent)]
     Record(#[from] RecordError),

@@ -1,6 +1,6 @@
 //! Repairs a stopped node's metadata log without loss, if an intact snapshot follows the corruption.
 //!
-//! Order: `weir.meta` gets format 6; the segments before the snapshot are removed, and that is synced; the ordinary repair then finds
+//! Order: the directory is migrated; the segments before the snapshot are removed, and that is synced; the ordinary repair then finds
 //! a log that lacks its beginning, and tells the journal. An interrupted repair can be run again.
 
 use std::path::Path;
@@ -12,7 +12,7 @@ use storage::log::{DAMAGE, LOG, LogError, LogFiles};
 use super::metadata_batches::{BatchSource, OfflineLog};
 use super::metadata_log::MetadataError;
 use super::metadata_snapshot::read_payload;
-use crate::data_dir::{FORMAT_WITH_LEVEL_2, raise_format};
+use crate::data_dir::migrate;
 
 /// Removes the segments before the first intact snapshot after `corrupt_offset`. Returns that snapshot's offset, or `None` if there
 /// is none and nothing was changed. `group` is the log's state in the journal.
@@ -33,7 +33,8 @@ pub fn drop_corrupt_metadata(
         return Ok(None);
     };
     let disk = &*files.disk;
-    raise_format(disk, data_dir, FORMAT_WITH_LEVEL_2, false)?;
+    migrate(disk, data_dir)
+        .map_err(|error| LogError::plain_io("migrate", data_dir.to_owned(), std::io::Error::other(error)))?;
     let earlier = log.segments().into_iter().filter(|base| *base < snapshot);
     let segments = earlier.map(|base| files.path(base, LOG));
     // Recovery removes their indexes.

@@ -26,12 +26,10 @@ use storage::planted::Bug;
 use uuid::Uuid;
 use weir_settings::TopicSettings;
 
-use crate::data_dir::{ClusterIdentity, FORMAT_WITH_TRANSACTIONS, format_of_level};
+use crate::data_dir::ClusterIdentity;
 use crate::maintenance::DiskSpaces;
 use crate::metadata::fault::PartitionFault;
-use crate::metadata::features::WEIR_VERSION;
 use crate::metadata::image::{Image, Partition as ImagePartition, Topic};
-use crate::metadata::topic_name::TRANSACTION_STATE_TOPIC;
 use crate::store::context::NodeContext;
 use crate::store::deferred_removal::Removals;
 use crate::store::dirs::LogDir;
@@ -408,23 +406,9 @@ impl Reconciler {
             .map(|(topic, (partition, index))| (topic, index, partition))
     }
 
-    /// Raises the data directory's format to match the features in use. If the transaction state topic exists, any log
-    /// may get transactions. A failure is retried at the next metadata change.
-    fn raise_data_dir_format(&self, image: &Image) {
-        let format = match image.feature_level(WEIR_VERSION) {
-            0 if image.topic(TRANSACTION_STATE_TOPIC).is_some() => FORMAT_WITH_TRANSACTIONS,
-            0 => return,
-            level => format_of_level(level),
-        };
-        if let Err(error) = self.metadata.require_format(format, &self.context) {
-            tracing::warn!(%error, "cannot raise the data directory format, which keeps older releases from opening it");
-        }
-    }
-
     /// Opens every assigned partition that is not open yet. Returns whether all could be read, corrupt or not. `before`
     /// is the previous image, if the partitions are newly created.
     pub(crate) fn open_topics(&self, image: &Image, is_filesystem_synced: bool, before: Option<&Image>) -> bool {
-        self.raise_data_dir_format(image);
         let mut opened = Vec::new();
         let mut is_verified = true;
         let failures = self.flusher.all_filesystem_failures();

@@ -18,8 +18,6 @@ use crate::store::dirs::Dirs;
 pub(crate) struct NodeContext {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) data_dir: PathBuf,
-    /// Whether this start created the data directory.
-    pub(crate) is_new: bool,
     /// All log directories, including `data_dir`.
     pub(crate) dirs: Dirs,
     pub(crate) clock: Arc<dyn Clock>,
@@ -31,11 +29,10 @@ pub(crate) struct NodeContext {
 }
 
 impl NodeContext {
-    pub(crate) fn new(dirs: Dirs, clock: Arc<dyn Clock>, journal: Journal, is_new: bool, lease: MetadataLease) -> Self {
+    pub(crate) fn new(dirs: Dirs, clock: Arc<dyn Clock>, journal: Journal, lease: MetadataLease) -> Self {
         NodeContext {
             disk: dirs.first().disk.clone(),
             data_dir: dirs.first().path.clone(),
-            is_new,
             dirs,
             clock,
             journal: Arc::new(journal),

@@ -17,7 +17,6 @@ use uuid::Uuid;
 use super::tiered::RuntimeClock;
 use crate::fixture::{TestNode, assert_detects, batch, cluster_disk};
 use crate::metadata::decide::{move_replicas, renew};
-use crate::metadata::features::WEIR;
 use crate::metadata::image::{self, Broker, ResourceType};
 use crate::metadata::record::{Directory, Record, RemoveTopicRecord, Renewal, TopicRecord};
 use crate::tiering::{RemoteSettings, RemoteStorage};
@@ -66,7 +65,7 @@ impl Cluster {
             }),
             further_dirs: 0,
         });
-        cluster.commit(brokers.iter().map(Broker::record).chain([WEIR.at_max()]));
+        cluster.commit(brokers.iter().map(Broker::record));
         cluster.run_until(|| cluster.nodes[&1].has_metadata_voters());
         let topic = TopicRecord {
             name: "t".to_owned(),

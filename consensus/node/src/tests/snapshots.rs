@@ -13,7 +13,6 @@ use weir_settings::SnapshotSettings;
 
 use crate::fixture::{NODE_ID, TestNode, assert_detects};
 use crate::metadata::Decision;
-use crate::metadata::features::has_level_2;
 use crate::metadata::image::{Image, Partition, ResourceType};
 use crate::metadata::record::{Record, RemoveTopicRecord, TopicRecord};
 use crate::{Clock, Node, StartError, replay_files};
@@ -106,11 +105,6 @@ impl Fixture {
         self.node.metadata_partition().reader().segments()[0].base_offset()
     }
 
-    fn has_format(&self, format: u32) -> bool {
-        let meta = read_file(&self.disk, Path::new("/data/weir.meta")).unwrap();
-        meta.starts_with(format!("format={format}\n").as_bytes())
-    }
-
     fn disk_bytes(&self, dir: &str) -> u64 {
         let dir = Path::new("/data").join(dir);
         let size = |name: &str| self.disk.open(&dir.join(name)).unwrap().len().unwrap();
@@ -144,8 +138,7 @@ fn survives_power_cuts() -> bool {
         };
         let (node, is_trimmed) = (&fixture.node, fixture.first_segment() > 0);
         let remembers = node.is_deleted(Uuid::from_u128(7)) && node.reuses_topic_name("t", Uuid::from_u128(8));
-        let keeps_out_releases = fixture.has_format(6) && has_level_2(&node.image());
-        if records_of(&node.image()) != expected || !remembers || (is_trimmed && !keeps_out_releases) {
+        if records_of(&node.image()) != expected || !remembers {
             return false;
         }
         if !has_halted {
@@ -180,7 +173,7 @@ fn a_directory_that_outlived_its_topic_is_removed_after_a_trim() {
 }
 
 #[test]
-fn the_format_is_raised_only_when_the_log_exceeds_its_retention() {
+fn log_is_trimmed_by_size_and_by_age() {
     let fixture = Fixture::new(1);
     let mut settings = SnapshotSettings::default();
     (settings.max_bytes_between, settings.retention_bytes) = (500, Some(5_000));
@@ -188,15 +181,14 @@ fn the_format_is_raised_only_when_the_log_exceeds_its_retention() {
     let size = || fixture.node.metadata_partition().reader().size();
     while size() < 4_000 {
         fixture.set(size());
-        fixture.run(2, 30 * DAY_MS);
+        fixture.run(2, 1_000);
     }
     assert!(fixture.node.metadata.published_state().snapshots.newest.is_some());
-    assert!(fixture.has_format(1) && fixture.first_segment() == 0);
+    assert_eq!(fixture.first_segment(), 0);
     fixture.set("x".repeat(1_000));
     fixture.run(5, 1_000);
-    assert!(fixture.has_format(6) && fixture.first_segment() > 0);
+    assert!(fixture.first_segment() > 0);
 
-    // From now on, age counts too.
     fixture.set(1);
     let end = fixture.node.image().offset() + 1;
     fixture.run(5, 8 * DAY_MS);

@@ -1,7 +1,6 @@
 //! A node's clocks, sent before each [`Frame::Alive`](super::Frame::Alive).
 //!
-//! The frame is a Raft message for [`CLOCK_REPORT_GROUP`] from no member. Earlier releases drop that, so it needs no level of
-//! `weir.version`. Its context is
+//! The frame is a Raft message for [`CLOCK_REPORT_GROUP`] from no member. Its context is
 //!
 //! ```text
 //! system time i64 | cluster time i64, if one is agreed        milliseconds since 1970, big-endian

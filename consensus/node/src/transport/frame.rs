@@ -48,7 +48,7 @@ pub enum Frame {
     Settled(GroupId, i32),
     /// The receiver must install a snapshot of a partition that the sender leads.
     Lacking(GroupId),
-    /// Asks the receiver to transfer a partition's leadership to the given node. At level 2 of `weir.version`, node -1
+    /// Asks the receiver to transfer a partition's leadership to the given node. Node -1
     /// announces that the sender is stopping.
     HandOver(GroupId, i32),
     /// The sender's replicas that are corrupt or leaderless.

@@ -5,9 +5,6 @@
 //! ```text
 //! topic id 16 | partition i32 | from, to, term, commit u64 | is response u8        all big-endian
 //! ```
-//!
-//! A release that does not know these frames is sent none. If one reaches it after a downgrade, it drops the frame like any
-//! message for a partition that it does not have.
 
 use std::collections::BTreeMap;
 

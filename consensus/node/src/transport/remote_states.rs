@@ -2,7 +2,7 @@
 //! state, and the state of their disks.
 //!
 //! The frame is a Raft message for [`REMOTE_STATES_GROUP`] with one entry for each partition. A disk report must stay shorter than any
-//! remote state (40 bytes), so that releases without reports skip it.
+//! remote state (40 bytes), which tells the two apart.
 //!
 //! ```text
 //! topic id 16 | partition i32 | the follower's member u64 | remote state

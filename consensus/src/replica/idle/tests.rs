@@ -12,18 +12,15 @@ struct Group {
     may_idle: bool,
     /// (sender, recipient) pairs whose messages are dropped.
     broken_links: BTreeSet<(u64, u64)>,
-    /// This member runs a release without coalesced heartbeats.
-    old_release: Option<u64>,
 }
 
 impl Group {
     /// Creates a group and runs it until it has a stable leader.
-    fn new(may_idle: bool, old_release: Option<u64>) -> Self {
+    fn new(may_idle: bool) -> Self {
         let mut group = Group {
             members: MEMBERS.iter().map(|id| Member::with_voters(*id, &MEMBERS)).collect(),
             may_idle,
             broken_links: BTreeSet::new(),
-            old_release,
         };
         (0..6 * ELECTION_TICKS).for_each(|_| group.tick());
         group
@@ -32,24 +29,21 @@ impl Group {
     /// Ticks each member as a node does, and delivers messages until none is left.
     fn tick(&mut self) {
         let mut messages = Vec::new();
-        for (member, id) in self.members.iter_mut().zip(MEMBERS) {
+        for member in &mut self.members {
             let timers = member.replica.leadership().idle_timers();
             if !timers.tick(|heartbeat| messages.push((Some(heartbeat), heartbeat.into_message()))) {
                 member.replica.tick().unwrap();
-                if self.may_idle && self.old_release != Some(id) {
+                if self.may_idle {
                     member.replica.suspend_if_idle();
                 }
                 messages.extend(drain_outbound(member));
             }
         }
         while !messages.is_empty() {
-            let (heartbeat, mut peer) = messages.remove(0);
+            let (heartbeat, peer) = messages.remove(0);
             let (from, to) = (peer.message.from, peer.message.to);
             if self.broken_links.contains(&(from, to)) {
                 continue;
-            }
-            if self.old_release == Some(from) && supports_coalesced_heartbeats(&peer.message) {
-                peer.message.reject_hint = 0;
             }
             let member = &mut self.members[to as usize - 1];
             let timers = member.replica.leadership().idle_timers();
@@ -88,7 +82,7 @@ fn idling_does_not_change_election_timing() {
     let links = [(1, 2), (2, 1), (1, 3), (3, 1), (2, 3), (3, 2)];
     let mut changes = 0;
     for chosen in 0..1 << links.len() {
-        let mut groups = [true, false].map(|may_idle| Group::new(may_idle, None));
+        let mut groups = [true, false].map(Group::new);
         assert!((0..3).all(|index| groups[0].is_idle(index) && !groups[1].is_idle(index)));
         let before = groups[0].leaders();
         // The timers of heartbeats and quorum checks repeat every 20 ticks.
@@ -111,7 +105,7 @@ fn idling_does_not_change_election_timing() {
 
 #[test]
 fn append_wakes_group_until_commit_is_replicated() {
-    let mut group = Group::new(true, None);
+    let mut group = Group::new(true);
     let leader = group.leader();
     // The append's messages are dropped, so only heartbeats can trigger a resend.
     group.members[leader].append(10);
@@ -125,19 +119,9 @@ fn append_wakes_group_until_commit_is_replicated() {
 
 #[test]
 fn failed_leader_stops_heartbeats() {
-    let mut group = Group::new(true, None);
+    let mut group = Group::new(true);
     let leader = group.leader();
     group.members[leader].replica.poison("a test".to_owned());
     let timers = group.members[leader].replica.leadership().idle_timers();
     assert!(!timers.tick(|_| panic!("it is out of service")));
-}
-
-#[test]
-fn leader_with_old_release_follower_never_idles() {
-    let follower = MEMBERS[(Group::new(false, None).leader() + 1) % 3];
-    let mut group = Group::new(true, Some(follower));
-    for _ in 0..4 * ELECTION_TICKS {
-        group.tick();
-        assert!(!group.is_idle(group.leader()));
-    }
 }

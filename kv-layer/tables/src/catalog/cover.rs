@@ -7,7 +7,6 @@ use std::fmt;
 use std::str::FromStr;
 
 use model::{Error, Result};
-use node::metadata::features::has_level_2;
 use uuid::Uuid;
 
 use super::Tables;
@@ -149,17 +148,12 @@ impl Cover {
 }
 
 impl Tables {
-    /// Whether the other nodes can serve a part of a query.
-    pub fn can_gather(&self) -> bool {
-        self.is_clustered() && has_level_2(&self.node.image())
-    }
-
     /// Whether a query of this table has to be gathered, because no node has working replicas of all its partitions.
     pub fn is_scattered(&self, topic: &str) -> bool {
         let image = self.node.image();
         let known = image
             .topic(topic)
-            .filter(|it| it.partitions.len() > 1 && self.can_gather());
+            .filter(|it| it.partitions.len() > 1 && self.is_clustered());
         known.is_some_and(|known| {
             let can_read = self.readable_replica_filter(known);
             let has_all = |node: i32| (0..known.partitions.len() as i32).all(|partition| can_read(node, partition));

@@ -16,8 +16,8 @@ use weir_settings::topic::{self, TopicKind};
 use weir_settings::{Origin, Settings, TopicConfig};
 
 use crate::store::{
-    INDEXES_SETTING, KEY_FORMAT_SETTING, MAX_BYTES_TOGETHER, VALUE_FORMAT_SETTING, check_change, check_list_indexes,
-    check_partitions, check_settings, check_view_change, indexes_of, unavailable,
+    INDEXES_SETTING, KEY_FORMAT_SETTING, MAX_BYTES_TOGETHER, VALUE_FORMAT_SETTING, check_change, check_settings,
+    check_view_change, indexes_of, unavailable,
 };
 use crate::table::{DECISION_LOG_PARTITION, TEXT_ENABLED};
 
@@ -252,7 +252,6 @@ fn records_to_alter_settings<'a>(
     if is_internal_topic(topic) {
         return Err(internal_topic_error(topic));
     }
-    check_list_indexes(context.image, overrides)?;
     let mut budget = ConfigBudget::new(context);
     decide::configure(context, &mut budget, ResourceType::Topic, topic, overrides, changed)
 }
@@ -278,7 +277,6 @@ fn records_to_create_table(
     if topic == TABLE_COMMITS_TOPIC {
         configs.insert("max.message.bytes".to_owned(), MAX_DECISION_BYTES.to_string());
     }
-    check_list_indexes(context.image, &configs)?;
     let new = NewTopic {
         name: topic.to_owned(),
         partitions: Some(1),
@@ -356,10 +354,6 @@ impl ConfigRules for TableAdmin {
             .map_err(|error| Refusal::new(RefusalKind::Config, error.to_string()))?;
         weir_settings::check_tiering(&self.settings, name, overrides, current)?;
         check_settings(overrides)
-    }
-
-    fn validate_partitions(&self, overrides: &Overrides, partitions: usize) -> Result<(), Refusal> {
-        check_partitions(overrides, partitions)
     }
 
     fn wants_tie_breakers(&self) -> bool {

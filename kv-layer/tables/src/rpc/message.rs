@@ -45,7 +45,7 @@ pub(crate) enum Request {
     Values(PartitionId, ValueQuery),
     /// To a leader: return the outcomes of earlier attempts of these writes.
     Earlier(PartitionId, Vec<(Blob, WriteId)>),
-    /// To a leader: run a step of the scan for duplicates in this unique index. Needs level 2 of `weir.version`.
+    /// To a leader: run a step of the scan for duplicates in this unique index.
     Survey(PartitionId, String, DuplicateScanStep),
     /// To the leader of partition 0: wait for the build of this unique index, and describe its duplicates.
     Duplicates(PartitionId, String),

@@ -71,10 +71,10 @@ pub(crate) use row_block::RowRef;
 pub(crate) use schema::{SchemaCodec, has_schema_header};
 pub use schema::{SchemaError, Schemas, ValueCheck};
 pub(crate) use segment_files::SegmentFiles;
+pub use settings::check_settings;
 pub(crate) use settings::{
     INDEXES_SETTING, TTL_SETTING, indexes_of, needs_producer_checks, validates_produced_batches,
 };
-pub use settings::{check_list_indexes, check_partitions, check_settings};
 pub(crate) use sidecar::{LastBatch, check_free_space, checksum, finish_file};
 pub use unique::UniqueState;
 pub use unique::digests::UniqueValues;

@@ -14,8 +14,6 @@ use bytes::Bytes;
 use model::columns::Columns;
 use model::unavailable::CANNOT_DECODE;
 use model::{Error, Result};
-use node::metadata::features::supports_level;
-use node::metadata::image::Image;
 
 use super::{Write, key_text, with_row_key};
 
@@ -109,9 +107,9 @@ impl SchemaCodec {
         }
     }
 
-    /// The registry's types for queries. Earlier releases ignore them, and all parts of a query must compare alike.
-    pub(crate) fn columns(&self, image: &Image) -> Option<Arc<Columns>> {
-        let registry = self.registry.get().filter(|_| supports_level(image, 3))?;
+    /// The registry's types for queries.
+    pub(crate) fn columns(&self) -> Option<Arc<Columns>> {
+        let registry = self.registry.get()?;
         registry.clone().columns(&self.topic)?.for_decoded_rows().map(Arc::new)
     }
 

@@ -1,8 +1,7 @@
 //! The `kv.*` topic settings: how they are read and validated.
 
-use model::{FieldPath, Index, KeyFormat, Result, Values};
+use model::{Index, KeyFormat, Result, Values};
 use node::metadata::decide::{Refusal, RefusalKind, is_table_config};
-use node::metadata::features::{NEEDS_LEVEL_2, supports_kafka_4_4};
 use node::metadata::image::{Image, Overrides, ResourceType};
 
 use super::VALUE_FORMAT_SETTING;
@@ -78,33 +77,7 @@ fn refuse<T>(setting: &str, reason: impl std::fmt::Display) -> Result<T, Refusal
     Err(Refusal::new(RefusalKind::Config, message))
 }
 
-/// Refuses an index with `[]` while a node may run an earlier release, which would ignore all indexes of the table, unique ones included.
-pub fn check_list_indexes(image: &Image, overrides: &Overrides) -> Result<(), Refusal> {
-    let has_lists = |index: &Index| index.fields().iter().any(FieldPath::has_lists);
-    match parse_indexes(overrides).into_iter().find(has_lists) {
-        Some(index) if !supports_kafka_4_4(image) => {
-            refuse(INDEXES_SETTING, format!("{index} has [], and {NEEDS_LEVEL_2}"))
-        }
-        _ => Ok(()),
-    }
-}
-
 /// Whether an index is neither unique nor full-text. Only such an index tolerates a temporarily unknown schema.
 fn is_plain_index(index: &Index) -> bool {
     *index == Index::over(index.fields().iter().cloned())
-}
-
-/// Rejects a unique index on a table with several partitions, which earlier releases would misinterpret.
-pub fn check_partitions(overrides: &Overrides, partitions: usize) -> Result<(), Refusal> {
-    let unique = parse_indexes(overrides).into_iter().find(Index::is_unique);
-    match unique.filter(|_| partitions > 1 && is_table_config(overrides)) {
-        None => Ok(()),
-        Some(index) => refuse(
-            INDEXES_SETTING,
-            format!(
-                "{index} on a table of {partitions} partitions is not supported while nodes may run an \
-                 earlier release: upgrade all nodes, then run `weir cluster upgrade`"
-            ),
-        ),
-    }
 }

@@ -175,8 +175,7 @@ impl Table {
 
     /// The declared columns, or else the registry's.
     pub(crate) fn columns(&self) -> Option<Arc<Columns>> {
-        self.declared_columns()
-            .or_else(|| self.schema_codec()?.columns(&self.node.image()))
+        self.declared_columns().or_else(|| self.schema_codec()?.columns())
     }
 
     /// Whether the registry may have other types than [`Table::columns`] returns.

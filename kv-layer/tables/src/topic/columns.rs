@@ -26,7 +26,7 @@ impl Topic {
         let (codec, image) = (self.tables.schema_codec(&self.name)?, self.tables.node.image());
         columns_of(&image, &self.name).is_none().then(|| {
             let is_recent = !codec.is_outdated();
-            self.registry_columns = codec.columns(&image);
+            self.registry_columns = codec.columns();
             is_recent
         })
     }

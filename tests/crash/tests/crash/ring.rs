@@ -148,7 +148,7 @@ fn ring_restores_records_after_power_cut_and_is_removed_on_clean_shutdown() {
     };
     client.create_topic(&topic).unwrap();
     let begun = Instant::now();
-    while format_version(&data_dir) != "format=1001" {
+    while format_version(&data_dir) != "format=1008" {
         assert!(begun.elapsed() < Duration::from_secs(120), "no ring is created");
         produce(&mut client);
     }
@@ -158,7 +158,7 @@ fn ring_restores_records_after_power_cut_and_is_removed_on_clean_shutdown() {
     broker.stop(&fixture.options).unwrap();
     assert_eq!(
         (format_version(&data_dir).as_str(), ring_file(&data_dir)),
-        ("format=1", None)
+        ("format=8", None)
     );
 
     let mut is_announced = false;

@@ -22,12 +22,13 @@ mod table;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use node::metadata::features::{WEIR, has_level_2};
+use node::metadata::features::WEIR;
 use node::metadata::image::Image;
 use storage::journal::GroupId;
 use tiered_storage::simulated::{SimulatedRuntime, SimulatedStore};
 use tiered_storage::{Bucket, Keys};
 
+use super::admin::has_stored_level;
 use super::world::{Event, World};
 use crate::simulation::{Broken, Random};
 use faults::Deletion;
@@ -161,9 +162,9 @@ impl World {
         self.produce_tiered()
     }
 
-    /// Raises `weir.version`, and returns whether topics may be tiered.
+    /// Stores a level of `weir.version`, and returns whether topics may be tiered.
     pub(super) fn allow_tiering(&self, controller: &node::Node) -> bool {
-        let is_due = |image: &Image| self.tiering.is_some() && !has_level_2(image);
+        let is_due = |image: &Image| self.tiering.is_some() && !has_stored_level(image);
         if !is_due(&controller.image()) {
             return true;
         }

@@ -198,7 +198,6 @@ pub async fn restore_from_remote_with(
         }
         let directory = NewDir::begin(restore.data_dir)?;
         let seed = init_data_dir(&directory, &restore)?;
-        seed.upgrade()?;
         if takes_over {
             // Write a saved state if the store has none: the other nodes derive the new store id from its object name.
             if newest_state(&bucket.list_states().await?, found.store_id).is_none() {

@@ -32,7 +32,6 @@ pub(in crate::kv) async fn create(
         None if is_required => {
             bail!("the source has no column types: give them with --columns, for a table of JSON rows")
         }
-        // Even an empty setting would keep earlier releases from opening the broker's data.
         Some(columns) if columns.trim().is_empty() => {
             settings.remove(SETTING);
             return table_writer::create(cluster, name, &settings, partitions).await;

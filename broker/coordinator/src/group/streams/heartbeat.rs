@@ -11,7 +11,6 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::streams_group_heartbeat_response::{Status, TaskIds};
 use kafka_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
-use node::metadata::features::{NEEDS_LEVEL_2, supports_kafka_4_4};
 use node::metadata::image::Image;
 
 use super::group::{CachedLayout, StreamsGroup};
@@ -120,10 +119,6 @@ impl Shard {
 impl CheckedStreamsHeartbeat<'_> {
     fn validate(&self, group: &StreamsGroup, image: &Image, runtime: &Runtime) -> Result<MemberUpdate, GroupError> {
         let (request, config) = (self.request, &runtime.config);
-        if request.instance_id.is_some() && !supports_kafka_4_4(image) {
-            let message = format!("Cannot use group.instance.id: {NEEDS_LEVEL_2}.");
-            return Err(GroupError::new(ResponseError::InvalidRequest, message));
-        }
         let is_joining = request.member_epoch == JOINING_EPOCH;
         let replaced = match request.instance_id.as_deref().filter(|_| is_joining) {
             Some(instance_id) => static_member::predecessor(group, &request.member_id, instance_id)?,

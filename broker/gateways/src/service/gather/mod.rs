@@ -52,7 +52,8 @@ impl TableService {
         match operation {
             // Only the leader of the first partition knows the state of unique indexes.
             Operation::Search(search) if search.output == Output::Stats => {
-                tables.is_scattered(name) || (tables.can_gather() && tables.stats_at(name) != tables.led_at_first(name))
+                tables.is_scattered(name)
+                    || (tables.is_clustered() && tables.stats_at(name) != tables.led_at_first(name))
             }
             Operation::Search(_) | Operation::Watch(_) | Operation::Group(..) => tables.is_scattered(name),
             _ => false,

@@ -10,7 +10,6 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ListPartitionReassignmentsResponse,
 };
-use node::metadata::features::{NEEDS_LEVEL_2, has_level_2};
 use node::metadata::rebalance::{Command, Query, Report, carry_out, decode, encode};
 use weir_network::connection::{Outcome, Request};
 use weir_network::peers::Cluster;
@@ -82,7 +81,6 @@ fn require_controller(context: &Context) -> Result<&Arc<Cluster>, ApiError> {
         None => Err(ApiError::invalid_request(
             "This broker is not part of a cluster, so there is nothing to rebalance.",
         )),
-        Some(_) if !has_level_2(&context.node.image()) => Err(ApiError::invalid_request(NEEDS_LEVEL_2)),
         Some(_) if !context.node.is_controller() => {
             let message = "The cluster has no controller at the moment.";
             Err(ApiError::new(ResponseError::NotController, message))

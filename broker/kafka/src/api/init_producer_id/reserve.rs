@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use kafka_protocol::error::ResponseError;
 use node::metadata::decide::SKIPPED_PRODUCER_IDS;
-use node::metadata::features::has_level_2;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use weir_network::peers::Cluster;
@@ -64,22 +63,16 @@ impl IdRanges {
 }
 
 impl Context {
-    /// The cluster, if its brokers keep reserves. Below level 2 of `weir.version` the controller assigns every id.
-    pub(in crate::api) fn cluster_if_reserving_ids(&self) -> Option<&Arc<Cluster>> {
-        self.cluster.as_ref().filter(|_| has_level_2(&self.node.image()))
-    }
-
     /// Keeps this broker's reserve of producer ids filled, for as long as it is polled. Returns at once on a standalone broker.
     pub async fn reserve_producer_ids(self: Arc<Self>) {
-        while self.cluster.is_some() {
-            if let Some(cluster) = self.cluster_if_reserving_ids()
-                && self.with_reserved_ids(|ids| ids.len()) < REFILL_THRESHOLD
+        while let Some(cluster) = &self.cluster {
+            if self.with_reserved_ids(|ids| ids.len()) < REFILL_THRESHOLD
                 && let Some(range) = self.fetch_ids(cluster).await
             {
                 self.with_reserved_ids(|ids| ids.add(range));
                 self.producer_ids.reserve.refilled.notify_waiters();
             }
-            let is_urgent = self.cluster_if_reserving_ids().is_some() && self.with_reserved_ids(|ids| ids.len()) == 0;
+            let is_urgent = self.with_reserved_ids(|ids| ids.len()) == 0;
             tokio::time::sleep(if is_urgent { RETRY_INTERVAL } else { CHECK_INTERVAL }).await;
         }
     }

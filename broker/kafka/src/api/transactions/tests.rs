@@ -320,12 +320,3 @@ async fn memory_limit_rejects_only_new_transactional_ids() {
     let producer = env.init(ID).await.unwrap();
     assert_eq!(env.produce(12, producer, 0).await, (0, 0));
 }
-
-#[tokio::test]
-async fn first_use_of_transactions_raises_data_directory_format_version() {
-    let format =
-        |env: &Fixture| storage::disk::read_file(&env.0.disk, "/data/weir.meta".as_ref()).unwrap()[..8].to_vec();
-    assert_eq!(format(&Fixture(TestNode::start(&[]))), b"format=1");
-    let env = Fixture::new(&[], &[]).await;
-    assert_eq!(format(&env.after_power_cut().await), b"format=3");
-}

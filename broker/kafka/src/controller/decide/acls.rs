@@ -15,7 +15,6 @@ use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeA
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeAclsResponse};
 use kafka_protocol::protocol::StrBytes;
 use node::metadata::decide::MAX_RECORDS_PER_OPERATION;
-use node::metadata::features::{NOT_UPGRADED, supports_security};
 use node::metadata::image::Image;
 use node::metadata::record::{MAX_STRING_LEN, Record, RemoveAccessControlEntryRecord};
 use security::acl::{Filter, Names, Operation, Pattern, Permission, ResourceType, Rule};
@@ -96,7 +95,7 @@ pub fn create_acls(
     let mut total: usize = acls()
         .map(|it| acl_limit_units([&it.resource_name, &it.principal, &it.host]))
         .sum();
-    let (mut records, is_upgraded) = (Vec::new(), supports_security(image));
+    let mut records = Vec::new();
     let mut create = |creation: &AclCreation| {
         let rule = created_rule(creation).ok_or_else(|| ApiError::invalid_request(INVALID_CODE_MESSAGE))?;
         rule.check()
@@ -106,9 +105,6 @@ pub fn create_acls(
             return Err(ApiError::invalid_request(format!(
                 "ACL fields must not exceed {MAX_STRING_LEN} bytes."
             )));
-        }
-        if !is_upgraded {
-            return Err(ApiError::new(ResponseError::UnsupportedVersion, NOT_UPGRADED));
         }
         if known.contains(&rule) {
             return Ok(());

@@ -11,7 +11,6 @@ use kafka_protocol::messages::alter_client_quotas_response::{EntityData, EntryDa
 use kafka_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 use kafka_protocol::protocol::StrBytes;
 use node::metadata::decide::MAX_RECORDS_PER_OPERATION;
-use node::metadata::features::{NOT_UPGRADED, supports_security};
 use node::metadata::image::Image;
 use node::metadata::record::{ClientQuotaRecord, EntityPart, Record};
 use security::quota::Kind;
@@ -96,15 +95,12 @@ fn alter(image: &Image, parts: &[EntityPart], ops: &[OpData], capacity: &mut usi
         }
     }
     if before.is_none() && !records.is_empty() {
-        check_new_entity(image, parts, capacity)?;
+        check_new_entity(parts, capacity)?;
     }
     Ok(records)
 }
 
-fn check_new_entity(image: &Image, parts: &[EntityPart], capacity: &mut usize) -> Result<(), ApiError> {
-    if !supports_security(image) {
-        return Err(ApiError::new(ResponseError::UnsupportedVersion, NOT_UPGRADED));
-    }
+fn check_new_entity(parts: &[EntityPart], capacity: &mut usize) -> Result<(), ApiError> {
     if parts
         .iter()
         .flat_map(|it| &it.entity_name)

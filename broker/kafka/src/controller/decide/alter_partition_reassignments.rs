@@ -17,10 +17,9 @@ use kafka_protocol::protocol::StrBytes;
 use storage::journal::GroupId;
 
 use super::{ApiError, Decision};
-use crate::error_fields::{ErrorFields, fail_remaining};
-use node::metadata::decide::{MAX_RECORDS_PER_OPERATION, TieBreakerPlacer, assignment, cancel_move, needs_common_node};
-use node::metadata::features::{NEEDS_LEVEL_2, has_level_2};
-use node::metadata::image::{Image, ResourceType};
+use crate::error_fields::ErrorFields;
+use node::metadata::decide::{MAX_RECORDS_PER_OPERATION, TieBreakerPlacer, assignment, cancel_move};
+use node::metadata::image::Image;
 use node::metadata::record::Record;
 
 /// The records for each changed partition. If a request names a partition twice, only the last entry's records are
@@ -46,29 +45,23 @@ pub fn reassign_partitions(
     let mut moves = Moves::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
-        let mut topic_moves = Moves::new();
         let partitions = topic.partitions.iter().map(|target| {
             let result = match is_expired {
                 true => Err(ApiError::code_only(ResponseError::RequestTimedOut)),
-                false if moves.len() + topic_moves.len() >= MAX_RECORDS_PER_OPERATION => {
+                false if moves.len() >= MAX_RECORDS_PER_OPERATION => {
                     Err(ApiError::code_only(ResponseError::PolicyViolation))
                 }
                 false => planner.plan(&topic.name, target),
             };
-            let result = result.map(|planned| topic_moves.extend(Some(planned).filter(|(_, it)| !it.is_empty())));
+            let result = result.map(|planned| moves.extend(Some(planned).filter(|(_, it)| !it.is_empty())));
             let error = result.err();
             ReassignablePartitionResponse::default()
                 .with_partition_index(target.partition_index)
                 .with_error(&error)
         });
-        let mut partitions: Vec<_> = partitions.collect();
-        match check_table_colocation(image, &topic.name, &topic_moves) {
-            Ok(()) => moves.extend(topic_moves),
-            failed => _ = fail_remaining(&mut partitions, failed),
-        }
         let result = ReassignableTopicResponse::default()
             .with_name(topic.name.clone())
-            .with_partitions(partitions);
+            .with_partitions(partitions.collect());
         topics.push(result);
     }
     // For an empty request, Kafka sends an empty message instead of null.
@@ -85,18 +78,6 @@ pub fn reassign_partitions(
         .with_responses(topics);
     let records = moves.into_values().flatten().collect();
     Decision { records, response }
-}
-
-/// Rejects moves that leave no node with all partitions of a table, if the cluster requires one.
-fn check_table_colocation(image: &Image, topic: &str, moves: &Moves) -> Result<(), ApiError> {
-    let overrides = image.overrides(ResourceType::Topic, topic);
-    let must_check = !moves.is_empty() && needs_common_node(image, overrides);
-    let Some(topic) = image.topic(topic).filter(|_| must_check) else {
-        return Ok(());
-    };
-    let after = image.after(moves.values().flatten(), image.offset(), image.epoch());
-    let after = after.expect("a decision's records apply to its image");
-    Ok(assignment::check_listed_together(&after, topic.id)?)
 }
 
 /// Decides the partitions of one request.
@@ -163,8 +144,6 @@ impl<'i> Planner<'i> {
             "the replication factor is not 2"
         } else if !self.wants_tie_breakers {
             "the controller has weir.tie.breakers.enable=false"
-        } else if !has_level_2(self.image) {
-            NEEDS_LEVEL_2
         } else if !records.iter().any(Record::marks_tie_breaker) {
             "no third broker is running and uncordoned"
         } else {

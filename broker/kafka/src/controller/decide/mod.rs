@@ -45,7 +45,7 @@ pub use delete_topics::delete_topics;
 pub(crate) use delete_topics::fail_deletions;
 pub use node::metadata::Decision;
 pub use producer_ids::{PRODUCER_ID_BLOCK_SIZE, ProducerIdBlock, ProducerIdsExhausted, allocate_producer_ids};
-pub use update_features::{refuse_features, update_features};
+pub use update_features::update_features;
 pub use users::{add_first_user, alter_users};
 pub use weir_config::ConfigSchema;
 

@@ -9,9 +9,7 @@ use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::Decision;
-use node::metadata::features::{
-    METADATA_VERSION, NEEDS_LEVEL_2, SUPPORTED, WEIR, WEIR_VERSION, is_level_of_kafka_4_4, supports_kafka_4_4,
-};
+use node::metadata::features::{METADATA_VERSION, SUPPORTED};
 use node::metadata::image::Image;
 use node::metadata::record::{FeatureLevelRecord, Record};
 
@@ -33,13 +31,8 @@ pub fn update_features(
     version: i16,
 ) -> Decision<UpdateFeaturesResponse> {
     let mut records = Vec::new();
-    let reaches_level_2 = |it: &FeatureUpdateKey| *it.feature == *WEIR_VERSION && it.max_version_level >= 2;
-    let is_upgraded = supports_kafka_4_4(image) || request.feature_updates.iter().any(reaches_level_2);
     for update in &request.feature_updates {
         match update_feature(image, update, version) {
-            Ok(Some(_)) if !is_upgraded && is_level_of_kafka_4_4(&update.feature, update.max_version_level) => {
-                return refuse_features(&update.feature, NEEDS_LEVEL_2);
-            }
             Ok(record) => records.extend(record),
             Err(problem) => return refuse_features(&update.feature, &problem),
         }
@@ -61,7 +54,7 @@ pub fn update_features(
 }
 
 /// Fails the whole request because of one feature.
-pub fn refuse_features(feature: &str, problem: &str) -> Decision<UpdateFeaturesResponse> {
+fn refuse_features(feature: &str, problem: &str) -> Decision<UpdateFeaturesResponse> {
     let message = format!("The update failed for all features, because of {feature}: {problem}");
     let response = UpdateFeaturesResponse::default()
         .with_error_code(ResponseError::InvalidUpdateVersion.code())
@@ -80,7 +73,7 @@ fn update_feature(image: &Image, update: &FeatureUpdateKey, version: i16) -> Res
         return Err(format!("unknown upgrade type {kind}"));
     }
     let (name, level) = (update.feature.as_str(), update.max_version_level);
-    let Some(feature) = SUPPORTED.iter().chain([&WEIR]).find(|feature| feature.name == name) else {
+    let Some(feature) = SUPPORTED.iter().find(|feature| feature.name == name) else {
         return Err("this release does not support this feature".to_owned());
     };
     if !(feature.min..=feature.max).contains(&level) {
@@ -90,11 +83,6 @@ fn update_feature(image: &Image, update: &FeatureUpdateKey, version: i16) -> Res
         ));
     }
     let current = image.feature_level(name);
-    if level < current && name == WEIR_VERSION {
-        return Err(
-            "it cannot be downgraded: the metadata may contain records that earlier releases cannot read".to_owned(),
-        );
-    }
     if level < current && name == METADATA_VERSION && current >= FIRST_IRREVERSIBLE_METADATA_VERSION {
         return Err(format!("it cannot be downgraded from level {current}"));
     }
@@ -115,6 +103,3 @@ fn update_feature(image: &Image, update: &FeatureUpdateKey, version: i16) -> Res
         })
     }))
 }
-
-#[cfg(test)]
-mod tests;

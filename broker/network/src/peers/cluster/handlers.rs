@@ -7,7 +7,6 @@ use consensus::member_of;
 use model::Error;
 use node::metadata::Decision;
 use node::metadata::decide::{Registration, admit, is_out};
-use node::metadata::features::{SUPPORTED, weir_version};
 use node::metadata::image::Image;
 use node::metadata::quorum::Declaration;
 use node::metadata::record::{BrokerEndpoint, Directory};
@@ -57,8 +56,8 @@ impl Cluster {
                     endpoints: endpoints.into_iter().map(endpoint).collect(),
                     rack,
                 };
-                let declaration = settings.map(Declaration::from);
-                let registering = self.handle_register(&registration, further_dirs, declaration.as_ref());
+                let declaration = Declaration::from(settings);
+                let registering = self.handle_register(&registration, further_dirs, &declaration);
                 self.runtime.block_on(registering)
             }
             PeerRequest::Request(origin) => return self.handle_forwarded(&origin, body),
@@ -76,7 +75,7 @@ impl Cluster {
             PeerRequest::LedBy { node_id } => self.handle_leader_query(node_id),
             PeerRequest::Stopping { node_id, life } => self.handle_stopping(node_id, life),
             // The listener handles these, because it owns the connection.
-            PeerRequest::OfLevel2(_) | PeerRequest::Files { .. } | PeerRequest::Relay { .. } => {
+            PeerRequest::Files { .. } | PeerRequest::Relay { .. } => {
                 PeerResponse::Refused("this request needs its own connection".to_owned())
             }
         };
@@ -162,20 +161,8 @@ impl Cluster {
         &self,
         registration: &Registration,
         further_dirs: u32,
-        declaration: Option<&Declaration>,
+        declaration: &Declaration,
     ) -> PeerResponse {
-        // A new cluster needs no downgrade path. Set features first: declared settings need `weir.version` 2.
-        let first_features = |image: &Image| {
-            let is_new = image.features().next().is_none();
-            let features = SUPPORTED.iter().map(|feature| feature.at_max());
-            let records = features.chain([weir_version(self.initial_level())]);
-            records.filter(|_| is_new).collect::<Decision<()>>()
-        };
-        if self.node().is_some_and(|node| node.image().features().next().is_none())
-            && let (None, refusal) = self.propose_and_wait(first_features).await
-        {
-            return refusal;
-        }
         let register = |image: &Image| roles::register(image, registration, further_dirs, declaration);
         match self.propose_and_wait(register).await {
             (Some(Err(reason)), _) => PeerResponse::Refused(reason),

@@ -8,11 +8,12 @@ use std::time::{Duration, Instant};
 
 use consensus::{FOUNDER, member_of};
 use node::metadata::decide::{Registration, seeding};
-use node::metadata::features::has_level_2;
 use node::metadata::image::{Broker, Image, Roles};
 use node::metadata::quorum::Declaration;
 use node::metadata::record::{BrokerEndpoint, Directory};
-use node::{ClusterIdentity, DataDirError, Meta, Node, read_meta, topic_id, write_meta};
+use node::{
+    ClusterIdentity, DataDirError, Meta, Node, StoredMembers, migrate, needs_migration, read_meta, topic_id, write_meta,
+};
 use storage::disk::{Disk, read_file, replace_file};
 use uuid::Uuid;
 use weir_config::HostPort;
@@ -33,9 +34,10 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_LOGGED_ERRORS: usize = 32;
 
 impl Cluster {
-    /// Blocks until the data directory belongs to the cluster. An existing member is left unchanged. An empty directory
+    /// Blocks until the data directory belongs to the cluster. An existing member is only migrated. An empty directory
     /// joins or bootstraps the cluster. One with seeded partitions and no metadata can only join.
-    pub fn join(&self, disk: &dyn Disk, data_dir: &Path) -> Result<Joined, ClusterError> {
+    pub fn join(&self, shared_disk: &Arc<dyn Disk>, data_dir: &Path) -> Result<Joined, ClusterError> {
+        let disk = &**shared_disk;
         let meta = read_meta(disk, data_dir)?;
         if let Some(meta) = meta.as_ref().filter(|meta| meta.node_id != self.node_id) {
             return Err(ClusterError::DataDir(DataDirError::OtherNode {
@@ -61,6 +63,9 @@ impl Cluster {
             if meta.place.is_none() {
                 // A standalone node becomes the first member of a cluster.
                 self.write_identity(disk, data_dir, &meta.cluster_id, None)?;
+            } else if needs_migration(disk, data_dir)? {
+                self.await_upgraded_peers(&StoredMembers::read(shared_disk, data_dir, &meta).map_err(Box::new)?);
+                migrate(disk, data_dir)?;
             }
             return Ok(Joined(()));
         }
@@ -163,10 +168,7 @@ impl Cluster {
         let (sender, registered) = mpsc::channel();
         let (cluster, own, wanted) = (self.clone(), node.clone(), registration.clone());
 
-        let register = move || {
-            _ = sender.send(cluster.register_with_controller(&own, &wanted));
-            cluster.reregister_after_upgrade(&own, &wanted);
-        };
+        let register = move || _ = sender.send(cluster.register_with_controller(&own, &wanted));
         spawn("weir-register", register).map_err(ClusterError::Threads)?;
         let started = Instant::now();
         let registered_until = loop {
@@ -233,7 +235,7 @@ impl Cluster {
         );
         let mut logged = false;
         loop {
-            let here = || self.handle_register(registration, node.further_dirs(), Some(&declaration));
+            let here = || self.handle_register(registration, node.further_dirs(), &declaration);
             let response = match node.is_controller() {
                 _ if self.is_stopping() => return 0,
                 true => Some(self.runtime.block_on(here())),
@@ -250,16 +252,6 @@ impl Cluster {
                 tracing::info!("waiting for the controller");
             }
             self.sleep_unless_stopping(RETRY_INTERVAL);
-        }
-    }
-
-    /// Registers again after the upgrade to `weir.version` 2, which first stores the node's declared settings.
-    fn reregister_after_upgrade(&self, node: &Node, registration: &Registration) {
-        while !self.is_stopping() && !has_level_2(&node.image()) {
-            self.sleep_unless_stopping(RETRY_INTERVAL);
-        }
-        if !self.is_stopping() && !self.declaration().records(&node.image(), self.node_id).is_empty() {
-            self.register_with_controller(node, registration);
         }
     }
 
@@ -347,18 +339,13 @@ fn register_request(
         port: endpoint.port,
         security_protocol: endpoint.security_protocol,
     };
-    let register = PeerRequest::Register {
+    PeerRequest::Register {
         node_id: registration.node_id,
         directory: (directory.id, directory.epoch),
         life: registration.incarnation_id,
         endpoints: registration.endpoints.iter().map(endpoint).collect(),
         rack: registration.rack.clone(),
         further_dirs,
-        settings: Some(declaration.into()),
-    };
-    match declaration.roles {
-        // A controller of an earlier release would assign replicas to this controller-only node.
-        Roles::Controller => PeerRequest::OfLevel2(Box::new(register)),
-        _ => register,
+        settings: declaration.into(),
     }
 }

@@ -1,4 +1,4 @@
-//! Refills a broker's reserve of producer ids from the controller or from other brokers. Requires `weir.version` 2.
+//! Refills a broker's reserve of producer ids from the controller or from other brokers.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -47,7 +47,7 @@ impl Cluster {
         }
     }
 
-    /// Plans a rebalance without starting it. This blocks, and needs level 2 of `weir.version`.
+    /// Plans a rebalance without starting it. This blocks.
     pub fn preview_rebalance(&self, node: &Node, lists_moves: bool) -> Preview {
         let source = |ids: &[i32]| self.disk_usage_of(node, ids);
         node.preview_rebalance(&self.rebalance_settings(), &source, lists_moves)

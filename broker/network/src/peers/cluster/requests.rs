@@ -38,13 +38,7 @@ impl Cluster {
     pub(super) fn poll_bootstrap_nodes(&self) -> (BTreeMap<String, Option<NodeState>>, bool) {
         let identity = &self.identity();
         let results: Vec<_> = std::thread::scope(|scope| {
-            let dial = |address: &HostPort| {
-                let dialled = self.auth.dial(address, identity, Purpose::Call);
-                if let Ok((_, peer)) = &dialled {
-                    self.listed_levels.lock().insert(peer.node_id, peer.level);
-                }
-                dialled
-            };
+            let dial = |address: &HostPort| self.auth.dial(address, identity, Purpose::Call);
             let query = move |address: &HostPort| call_peer(dial(address), (&PeerRequest::State, &[]), STATE_TIMEOUT);
             let founders = self.config.founders.iter();
             let pending: Vec<_> = founders

@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 
 use node::metadata::Decision;
 use node::metadata::decide::{Registration, register_with_dirs};
-use node::metadata::features::{NEEDS_LEVEL_2, has_level_2};
 use node::metadata::image::{Image, Roles};
 use node::metadata::quorum::Declaration;
 use serde::{Deserialize, Serialize};
@@ -49,24 +48,21 @@ impl Cluster {
     }
 }
 
-/// Registers a node and, from `weir.version` 2, stores its declared settings in the same batch.
+/// Registers a node and stores its declared settings in the same batch.
 pub(super) fn register(
     image: &Image,
     registration: &Registration,
     further_dirs: u32,
-    declaration: Option<&Declaration>,
+    declaration: &Declaration,
 ) -> Decision<Result<(), String>> {
     let node_id = registration.node_id;
-    if declaration.is_some_and(|it| it.roles == Roles::Controller) {
-        let too_early = || (!has_level_2(image)).then(|| format!("process.roles=controller: {NEEDS_LEVEL_2}"));
-        if let Some(reason) = controller_only_error(image, node_id).or_else(too_early) {
-            return Decision::without_records(Err(reason));
-        }
+    if declaration.roles == Roles::Controller
+        && let Some(reason) = controller_only_error(image, node_id)
+    {
+        return Decision::without_records(Err(reason));
     }
     let mut records = register_with_dirs(image, registration, further_dirs).records;
-    if let Some(declaration) = declaration.filter(|_| has_level_2(image)) {
-        records.extend(declaration.records(image, node_id));
-    }
+    records.extend(declaration.records(image, node_id));
     Decision {
         records,
         response: Ok(()),

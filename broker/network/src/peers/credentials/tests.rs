@@ -18,7 +18,6 @@ fn identity(node_id: i32) -> Identity {
             epoch: 3,
         },
         cluster_id: "one".to_owned(),
-        level: 1,
     }
 }
 

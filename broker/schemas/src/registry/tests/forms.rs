@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::{DenySecret, Registry};
-use crate::registry::{Record, Request, Values, decide_before_upgrade};
+use super::Registry;
+use crate::registry::{Record, Values};
 
 /// JSON with `'` for quotes.
 fn quoted(text: &str) -> String {
@@ -286,27 +286,6 @@ fn kafka_connect_protobuf_is_stored_and_decoded() {
         descriptor.contains("int32 a = 1 [(confluent.field_meta) = {\n    doc: \"d\"\n  }];"),
         "{descriptor}"
     );
-}
-
-#[test]
-fn rejects_schemas_that_release_0_1_cannot_parse_until_upgrade() {
-    let registry = Registry::default();
-    let register = |text| {
-        let request = Request::new(
-            "POST",
-            "/subjects/s/versions",
-            body("PROTOBUF", text).to_string().into_bytes(),
-        );
-        decide_before_upgrade(
-            &request.unwrap(),
-            &registry.state,
-            &registry.cache,
-            &DenySecret,
-            "upgrade first",
-        )
-    };
-    assert!(register(CONNECT).unwrap_err().message.ends_with("upgrade first"));
-    assert!(register("message M {}").unwrap().change.is_some());
 }
 
 #[test]

@@ -1,6 +1,5 @@
 use super::*;
 use crate::decide::{Registration, admit, register_broker};
-use crate::features::WEIR;
 use crate::image::Partition;
 use crate::record::{BrokerEndpoint, RemoveTopicRecord, TopicRecord};
 
@@ -16,7 +15,6 @@ fn seeded() -> Image {
     let (name, topic_id) = ("t".to_owned(), TOPIC);
     let on = |node, index| Record::Partition(Partition::created(&[node], &[node]).record(TOPIC, index));
     let records = [
-        WEIR.at_max(),
         Record::Topic(TopicRecord { name, topic_id }),
         on(2, 0),
         on(3, 1),

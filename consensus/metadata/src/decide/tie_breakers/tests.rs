@@ -4,7 +4,6 @@ use proptest::sample::subsequence;
 use super::*;
 use crate::decide::assignment::place;
 use crate::decide::{Registration, cancel_move, grow_internal_topics, register_broker, renew, set_fenced, settle};
-use crate::features::WEIR;
 use crate::image::{CORDONED, ListedChange, Placement, ResourceType, Roles};
 use crate::record::{BrokerEndpoint, RemoveTopicRecord, Renewal, TopicRecord};
 
@@ -17,7 +16,6 @@ struct Cluster(Image);
 impl Cluster {
     fn with_racks(racks: &[Option<u8>]) -> Self {
         let mut cluster = Cluster(Image::empty("cluster"));
-        cluster.apply(vec![WEIR.at_max()]);
         for (rack, node_id) in racks.iter().zip(1..) {
             let registration = Registration {
                 node_id,
@@ -279,18 +277,13 @@ fn a_missing_tie_breaker_is_added_only_on_request_or_to_an_internal_topic() {
 }
 
 #[test]
-fn no_tie_breakers_if_disabled_or_below_weir_version_2() {
+fn no_tie_breakers_if_disabled() {
     let mut cluster = Cluster::with_partition(3, &[1, 2, 3]);
     cluster.apply(TieBreakerPlacer::new(&cluster.0, false).reassign(GROUP, &[1, 2]));
     assert_eq!((cluster.listed(), cluster.0.listed_change(GROUP)), (vec![1, 2], None));
     cluster.complete_move();
     assert_eq!(*cluster.partition().replicas, [1, 2]);
     assert!(!cluster.0.has_any_tie_breakers());
-
-    cluster.apply(vec![crate::features::finalize()]);
-    assert_eq!(cluster.placer().place(GROUP, &[1, 2]), []);
-    assert_eq!(maintain_tie_breakers(&cluster.0, &["t"]).records, []);
-    assert!(!cluster.placer().reassign(GROUP, &[1, 3]).iter().any(Record::is_state));
 }
 
 #[test]

@@ -39,7 +39,7 @@ impl Report {
 pub(crate) struct Members {
     /// Nodes that count towards a majority even while unreachable: the metadata voters and the unfenced brokers.
     pub(crate) active: BTreeSet<i32>,
-    /// Nodes with a recent heartbeat. Includes older releases, which send no clock reports.
+    /// Nodes with a recent heartbeat.
     pub(crate) reachable: BTreeSet<i32>,
     /// Whether any node, even a fenced one, is unreachable.
     pub(crate) has_unreachable: bool,
@@ -95,8 +95,8 @@ impl Agreement {
         if let Some(agreed) = self.agreed {
             return ClusterTime::Agreed(agreed);
         }
-        // Fall back to a reachable majority, which may be this node alone or include earlier releases that send no
-        // reports. The result is not stored, so it holds only while no report contradicts it.
+        // Fall back to a reachable majority, which may be this node alone.
+        // The result is not stored, so it holds only while no report contradicts it.
         let (earliest, latest) = (clocks[0], clocks[clocks.len() - 1]);
         let has_waited = !self.members.has_unreachable || self.has_waited;
         match has_waited && reachable.len() + 1 >= majority && latest.saturating_sub(earliest) <= MAX_SPREAD_MS {

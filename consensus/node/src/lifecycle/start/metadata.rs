@@ -12,7 +12,7 @@ use weir_settings::metadata_partition;
 use super::{StartError, stop_kind};
 use crate::base::clock::SystemClock;
 use crate::base::metadata_lease::MetadataLease;
-use crate::data_dir::Meta;
+use crate::data_dir::{Meta, migrate};
 use crate::node::metadata_log::MetadataReplicaResources;
 use crate::store::context::NodeContext;
 use crate::store::dirs::Dirs;
@@ -33,12 +33,16 @@ impl RecoverMetadata {
         if Journal::inspect(&*disk, &data_dir)?.is_none() {
             return Err(StartError::JournalLost(data_dir));
         }
+        if force {
+            // The peers that the migration would wait for are lost.
+            migrate(&*disk, &data_dir)?;
+        }
         let (journal, recovered) = Journal::open(disk.clone(), &data_dir)?;
         journal.keep_witness()?;
         let boot_id = super::read_boot_id(&*disk, &data_dir)?;
         let boot_id = crate::data_dir::roster::boot_id_of_stopped(&*disk, &data_dir, boot_id)?;
         let (dirs, clock) = (Dirs::single(disk, data_dir), Arc::new(SystemClock::default()));
-        let context = NodeContext::new(dirs, clock, journal, recovered.is_new, MetadataLease::new(true));
+        let context = NodeContext::new(dirs, clock, journal, MetadataLease::new(true));
         let shared = MetadataReplicaResources::default();
         let opening = |stop| shared.open_options(&context, &meta, metadata_partition(), stop);
         let (metadata, _) = opening(stop_kind(&recovered, &boot_id)).run();

@@ -6,6 +6,7 @@
 
 mod metadata;
 pub(crate) mod seed;
+mod stored_members;
 mod stray_dirs;
 
 use std::path::{Path, PathBuf};
@@ -40,6 +41,7 @@ use crate::store::partition::HostedPartitions;
 use crate::store::ring::leftovers::{self, RingDataLoss};
 use crate::store::tasks::TaskPool;
 pub use metadata::RecoverMetadata;
+pub use stored_members::StoredMembers;
 
 /// The options for starting a node.
 pub struct OpenNode {
@@ -105,6 +107,17 @@ pub enum StartError {
 }
 
 impl StartError {
+    /// Corruption has another remedy on a cluster node.
+    fn with_advice_for(self, meta: &Meta) -> Self {
+        match self.corruption().filter(|_| meta.place.is_some()) {
+            Some(reason) => StartError::ToBeReplaced {
+                node_id: meta.node_id,
+                reason,
+            },
+            None => self,
+        }
+    }
+
     /// Describes the corruption, if any, without the repair advice for standalone nodes.
     fn corruption(&self) -> Option<String> {
         match self {
@@ -146,13 +159,16 @@ impl OpenNode {
 
     /// Like [`Self::run`], with secondary log directories. Call [`check_first`](crate::check_first) before any write.
     pub fn run_with(self, further: SecondaryDirs) -> Result<Arc<Node>, StartError> {
-        let (meta, rings) = data_dir::open(&*self.disk, &self.data_dir, self.node_id, &self.new_cluster_id)?;
-        let (node_id, is_in_cluster) = (meta.node_id, meta.place.is_some());
-        self.start(meta, rings, further)
-            .map_err(|error| match error.corruption().filter(|_| is_in_cluster) {
-                Some(reason) => StartError::ToBeReplaced { node_id, reason },
-                None => error,
-            })
+        let (meta, format) = data_dir::open(&*self.disk, &self.data_dir, self.node_id, &self.new_cluster_id)?;
+        if format.is_outdated() {
+            // A node with peers is migrated before this, after it has met them.
+            if !StoredMembers::read(&self.disk, &self.data_dir, &meta)?.peers.is_empty() {
+                return Err(StartError::NotStandalone(self.data_dir));
+            }
+            data_dir::migrate(&*self.disk, &self.data_dir)?;
+        }
+        self.start(meta.clone(), format.rings, further)
+            .map_err(|error| error.with_advice_for(&meta))
     }
 
     fn start(self, meta: Meta, rings: Vec<ListedRing>, further: SecondaryDirs) -> Result<Arc<Node>, StartError> {
@@ -176,7 +192,7 @@ impl OpenNode {
             None => self.clock.clone(),
         };
         let lease = MetadataLease::new(meta.place.is_none());
-        let context = Arc::new(NodeContext::new(dirs, clock, journal, recovered.is_new, lease));
+        let context = Arc::new(NodeContext::new(dirs, clock, journal, lease));
         let node = Arc::new(self.assemble(context, cluster_clock, meta, stop)?);
         node.context
             .dirs

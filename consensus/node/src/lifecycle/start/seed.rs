@@ -29,10 +29,10 @@ use weir_settings::{PartitionSettings, TopicSettings, metadata_partition};
 
 use super::{OpenNode, StartError};
 use crate::base::clock::SystemClock;
-use crate::data_dir::{FORMAT_WITH_TRANSACTIONS, format_of_level, mark_joining};
+use crate::data_dir::mark_joining;
 use crate::metadata::Decision;
 use crate::metadata::decide::seeding::{self, SeedLayout};
-use crate::metadata::features::{SUPPORTED, WEIR, finalize, has_level_2};
+use crate::metadata::features::SUPPORTED;
 use crate::metadata::image::{Overrides, Partition, ResourceType};
 use crate::metadata::record::{Record, TopicRecord};
 use crate::node::Node;
@@ -120,21 +120,9 @@ impl Seed {
             max_cached_bytes: u64::MAX,
         };
         let seed = Seed { node: open.run()? };
-        // The logs may contain transactions even without any coordinator state.
-        seed.require_format(FORMAT_WITH_TRANSACTIONS)?;
         let features = SUPPORTED.iter().map(|feature| feature.at_max());
         seed.commit(features.collect())?;
         Ok(seed)
-    }
-
-    /// Raises the directory to the highest `weir.version`, which [`SeedLog::add_unread`] requires.
-    pub fn upgrade(&self) -> Result<(), SeedError> {
-        self.require_format(format_of_level(WEIR.max))?;
-        self.commit(vec![WEIR.at_max()])
-    }
-
-    fn require_format(&self, format: u32) -> Result<(), StartError> {
-        Ok(self.node.metadata.require_format(format, &self.node.context)?)
     }
 
     /// Starts a partition's log with the log start offset `start`. Several logs can be written concurrently.
@@ -164,7 +152,6 @@ impl Seed {
 
     /// Like [`Self::finish`], for one node of a cluster. It holds the logs for which `layout` names it as the source.
     pub fn finish_share(self, topics: &[SeedTopic], others: Vec<Record>, layout: &SeedLayout) -> Result<(), SeedError> {
-        self.upgrade()?;
         if self.node.meta.node_id == layout.founder() {
             return self.write_metadata(topics, [others, layout.records()].concat(), |group| {
                 layout.source(group)
@@ -228,11 +215,7 @@ impl Seed {
     }
 
     /// Proposes the records and waits until they are applied.
-    fn commit(&self, mut records: Vec<Record>) -> Result<(), SeedError> {
-        if has_level_2(&self.node.image()) {
-            // This record would lower the feature level.
-            records.retain(|record| *record != finalize());
-        }
+    fn commit(&self, records: Vec<Record>) -> Result<(), SeedError> {
         let proposal = self.node.propose(|_| Decision { records, response: () })?;
         while self.node.run_once() {}
         match proposal
@@ -284,10 +267,6 @@ impl SeedLog {
         aborted_from: Option<i64>,
         supply: impl FnOnce(&Path) -> std::io::Result<()>,
     ) -> Result<(), SeedError> {
-        assert!(
-            has_level_2(&self.seed.node.image()),
-            "unread segments require `Seed::upgrade`"
-        );
         self.incoming()?;
         let path = LogFiles::new(self.files.disk.clone(), install_dir(&self.files.dir)).path(offsets.start, LOG);
         supply(&path).map_err(|error| SeedError::Name(path, error))?;
@@ -301,14 +280,10 @@ impl SeedLog {
         Ok(self.incoming()?.add_unread(offsets, size, aborted_from)?)
     }
 
-    /// Attaches a remote log, readable from `log_start`. Requires [`Seed::upgrade`].
+    /// Attaches a remote log, readable from `log_start`.
     ///
     /// A log that ends at offset 0 keeps no pointer: its first leader adopts the manifest.
     pub fn set_remote_log(&mut self, pointer: &Pointer, log_start: i64) {
-        assert!(
-            has_level_2(&self.seed.node.image()),
-            "a remote log requires `Seed::upgrade`"
-        );
         assert!(
             self.start <= pointer.end() && pointer.end() <= self.end,
             "the logs have a gap"

@@ -20,8 +20,6 @@ const METADATA_VOTER_COUNT: usize = 3;
 
 /// The voters and learners of a cluster without a configured [`Quorum`]. `None` until the bootstrap node has registered
 /// its directory.
-///
-/// Below level 2 of `weir.version` the next controller may run an earlier release, so this must stay exactly that release's choice.
 pub(crate) fn metadata_members(image: &Image) -> Option<(Vec<u64>, Vec<u64>)> {
     let nodes = image.brokers().map(|broker| {
         let directory = broker.directory?;

@@ -193,7 +193,7 @@ impl Node {
     }
 
     fn push_heartbeat(&self, outbox: &Outbox) {
-        // Send the clock report first, or the peer would mistake this node for an older release that sends none.
+        // Send the clock report first, so that the peer has the time of every node that it counts as reachable.
         outbox.push(clock_report::encode(self.cluster_clock.report()));
         outbox.push(OutboundFrame::Alive(*self.metadata.watch_applied_offset().borrow()));
     }

@@ -12,11 +12,9 @@ use parking_lot::Mutex;
 use storage::journal::GroupId;
 use storage::planted::Bug;
 use tokio::sync::oneshot::{self, error::TryRecvError};
-use uuid::Uuid;
 
 use crate::base::clock::TICK_MS;
-use crate::metadata::decide::{awaits_whole_table, is_table, settle};
-use crate::metadata::features::has_level_2;
+use crate::metadata::decide::settle;
 use crate::metadata::image::{Image, Partition as Assignment};
 use crate::node::Node;
 use crate::store::flush::Urgency;
@@ -38,6 +36,7 @@ pub(crate) struct Reassignments {
     catch_ups: Mutex<BTreeMap<(GroupId, i32), MetadataCatchUp>>,
     /// When this node became an outgoing voter of each partition that it leads, keyed by leader epoch.
     outgoing: Mutex<BTreeMap<(GroupId, i32), u64>>,
+    skips_transfers: AtomicBool,
     rebalancing: Rebalancing,
 }
 
@@ -92,7 +91,7 @@ impl Node {
     pub(super) fn maintain_members(&self) {
         let (image, topics) = (self.image(), self.hosted.topics.load_full());
         let mut before = std::mem::take(&mut *self.reassignments.catch_ups.lock());
-        let (mut catch_ups, mut held) = (BTreeMap::new(), BTreeMap::new());
+        let mut catch_ups = BTreeMap::new();
         // A new leader may need lagging members to install a snapshot before it can commit its first entry.
         for partition in topics
             .partitions()
@@ -110,14 +109,8 @@ impl Node {
             if let Some((assignment, epoch)) = assignment.zip(partition.established_epoch()) {
                 let leadership = (partition.id, epoch);
                 let catch_up = MetadataCatchUp::advance(before.remove(&leadership), &self.hosted.metadata());
-                if catch_up.is_complete(&image)
-                    && !(has_level_2(&image) && self.hand_over_before_removal(partition, assignment, leadership))
-                {
-                    let topic_id = partition.id.topic_id;
-                    let defers_promotion = held
-                        .entry(topic_id)
-                        .or_insert_with(|| self.awaits_table_catch_up(&image, topic_id));
-                    self.change_members(partition, assignment, *defers_promotion);
+                if catch_up.is_complete(&image) && !self.hand_over_before_removal(partition, assignment, leadership) {
+                    self.change_members(partition, assignment);
                 }
                 catch_ups.insert(leadership, catch_up);
             }
@@ -142,6 +135,9 @@ impl Node {
         assignment: &Assignment,
         leadership: (GroupId, i32),
     ) -> bool {
+        if self.reassignments.skips_transfers.load(Ordering::Relaxed) {
+            return false;
+        }
         let members = partition.members();
         if members.outgoing.is_empty() || members.voters.contains(&partition.member) {
             return false;
@@ -158,25 +154,18 @@ impl Node {
         }
     }
 
-    /// See [`awaits_whole_table`]. A partition without a leader holds up no other.
-    fn awaits_table_catch_up(&self, image: &Image, topic_id: Uuid) -> bool {
-        let has_caught_up = |index, node| {
-            let leader = self.live_leader(GroupId::new(topic_id, index));
-            leader.is_none_or(|it| it.in_sync.contains(&node))
-        };
-        let table = image
-            .topic_by_id(topic_id)
-            .filter(|it| is_table(image, &it.name) && !has_level_2(image));
-        table.is_some_and(|it| awaits_whole_table(&it.partitions, has_caught_up))
+    /// Makes this node remove itself from a partition without a leadership transfer, as it does if the transfer times out.
+    /// Simulations use it to exercise that path.
+    pub fn skip_transfers_before_removal(&self) {
+        self.reassignments.skips_transfers.store(true, Ordering::Relaxed);
     }
 
-    /// Takes the next membership step of a reassignment, and reports completion to the controller. With
-    /// `defers_promotion`, new replicas are added as learners but not promoted.
-    fn change_members(&self, partition: &Arc<Partition>, assignment: &Assignment, defers_promotion: bool) {
+    /// Takes the next membership step of a reassignment, and reports completion to the controller.
+    fn change_members(&self, partition: &Arc<Partition>, assignment: &Assignment) {
         let mut target: Vec<u64> = assignment.target().filter_map(|node| assignment.member(node)).collect();
         target.sort_unstable();
         let epoch = assignment.partition_epoch;
-        let defers_promotion = defers_promotion || self.removes_backfill_source(partition, assignment);
+        let defers_promotion = self.removes_backfill_source(partition, assignment);
         let is_complete =
             partition.maintain_members(&target, epoch, defers_promotion, self.context.clock.monotonic_ms());
         if partition.wants_flush() {

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use storage::journal::GroupId;
 
 use super::{ClusterStatus, PartitionName};
-use crate::metadata::features::has_level_2;
 use crate::metadata::image::{Placement, ResourceType};
 use crate::node::Node;
 use crate::transport::KnownLeader;
@@ -42,8 +41,6 @@ struct PartitionView<'a> {
     shares_rack: bool,
     min_isr: usize,
     leader: Option<&'a KnownLeader>,
-    /// Whether the cluster demotes stopping voters: see [`two_voters`](super::two_voters).
-    demotes: bool,
 }
 
 impl PartitionView<'_> {
@@ -53,8 +50,8 @@ impl PartitionView<'_> {
         match (listed.len(), self.leader) {
             (2, _) if self.shares_rack && min_isr == 2 && listed.contains(&node) => Impact::Interrupted,
             _ if tie_breaker.is_some() => Impact::ByMajority,
-            (2, None) if self.demotes => Impact::LastInSync,
-            (2, Some(leader)) if self.demotes => {
+            (2, None) => Impact::LastInSync,
+            (2, Some(leader)) => {
                 // In a group of two replicas, the indispensable nodes are exactly the voters.
                 let takes_over = |other: &i32| *other != node && leader.in_sync.contains(other);
                 if leader.indispensable.contains(&node) && !leader.indispensable.iter().any(takes_over) {
@@ -98,7 +95,6 @@ impl Node {
                     shares_rack: image.tie_breaker_shares_rack(group),
                     min_isr,
                     leader: leader.as_ref(),
-                    demotes: has_level_2(&image),
                 };
                 for &node in &partition.replicas {
                     let (name, of_node) = ((topic.name.clone(), index), impacts.entry(node).or_default());
@@ -127,12 +123,7 @@ mod tests {
     use super::*;
 
     /// The impact of stopping node 1.
-    fn impact(
-        (replication_factor, min_isr): (i32, usize),
-        in_sync: &[i32],
-        indispensable: &[i32],
-        demotes: bool,
-    ) -> Impact {
+    fn impact((replication_factor, min_isr): (i32, usize), in_sync: &[i32], indispensable: &[i32]) -> Impact {
         let leader = KnownLeader {
             node_id: in_sync[0],
             epoch: 1,
@@ -147,24 +138,19 @@ mod tests {
             shares_rack: false,
             min_isr,
             leader: Some(&leader),
-            demotes,
         };
         view.impact_of(1)
     }
 
     #[test]
     fn reports_stop_that_would_violate_min_insync_replicas() {
-        assert_eq!(impact((3, 2), &[1, 2, 3], &[], false), ByMajority);
-        assert_eq!(impact((3, 3), &[1, 2, 3], &[], false), BelowMinIsr);
-        assert_eq!(impact((3, 9), &[1, 2, 3], &[], false), BelowMinIsr);
-        assert_eq!(impact((5, 4), &[1, 2, 3, 4, 5], &[], false), ByMajority);
-        assert_eq!(impact((5, 4), &[1, 2, 3, 4], &[], false), BelowMinIsr);
-        assert_eq!(
-            impact((5, 4), &[2, 3, 4, 5], &[], false),
-            ByMajority,
-            "it is not in sync"
-        );
-        assert_eq!(impact((1, 2), &[1], &[1], true), ByMajority);
+        assert_eq!(impact((3, 2), &[1, 2, 3], &[]), ByMajority);
+        assert_eq!(impact((3, 3), &[1, 2, 3], &[]), BelowMinIsr);
+        assert_eq!(impact((3, 9), &[1, 2, 3], &[]), BelowMinIsr);
+        assert_eq!(impact((5, 4), &[1, 2, 3, 4, 5], &[]), ByMajority);
+        assert_eq!(impact((5, 4), &[1, 2, 3, 4], &[]), BelowMinIsr);
+        assert_eq!(impact((5, 4), &[2, 3, 4, 5], &[]), ByMajority, "it is not in sync");
+        assert_eq!(impact((1, 2), &[1], &[1]), ByMajority);
     }
 
     #[test]
@@ -179,7 +165,6 @@ mod tests {
                 shares_rack,
                 min_isr,
                 leader: None,
-                demotes: true,
             };
             [1, 2, 3].map(|node| view.impact_of(node))
         };
@@ -190,15 +175,14 @@ mod tests {
 
     #[test]
     fn one_of_two_replicas_may_stop_if_the_other_votes_and_is_in_sync() {
-        assert_eq!(impact((2, 1), &[1, 2], &[1, 2], true), Tolerated);
-        assert_eq!(impact((2, 1), &[2], &[2], true), Tolerated, "it is a learner");
-        assert_eq!(impact((2, 1), &[1], &[1, 2], true), LastInSync);
+        assert_eq!(impact((2, 1), &[1, 2], &[1, 2]), Tolerated);
+        assert_eq!(impact((2, 1), &[2], &[2]), Tolerated, "it is a learner");
+        assert_eq!(impact((2, 1), &[1], &[1, 2]), LastInSync);
         assert_eq!(
-            impact((2, 1), &[1, 2], &[1], true),
+            impact((2, 1), &[1, 2], &[1]),
             LastInSync,
             "the other is not promoted yet"
         );
-        assert_eq!(impact((2, 2), &[1, 2], &[1, 2], true), ByMajority);
-        assert_eq!(impact((2, 1), &[1, 2], &[1, 2], false), ByMajority);
+        assert_eq!(impact((2, 2), &[1, 2], &[1, 2]), ByMajority);
     }
 }

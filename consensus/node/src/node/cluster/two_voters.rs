@@ -1,4 +1,4 @@
-//! Keeps a Raft group of two voters available while one of its nodes is restarted. Requires level 2 of `weir.version`.
+//! Keeps a Raft group of two voters available while one of its nodes is restarted.
 //!
 //! A stopping node announces that, and transfers its leaderships. The leader then demotes its replica to a learner and continues as
 //! the only voter. When the learner is back and has caught up, the leader promotes it. The controller has no part in this: it may be
@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use consensus::{Membership, MembershipChange, node_of};
 
-use crate::metadata::features::has_level_2;
 use crate::metadata::image::Partition as Assignment;
 use crate::node::Node;
 use crate::store::flush::Urgency;
@@ -34,10 +33,7 @@ impl Node {
     pub fn begin_demotions(&self) -> Demotions {
         let (image, topics) = (self.image(), self.hosted.topics.load_full());
         let is_affected = |it: &&Arc<Partition>| image.partition(it.id).is_some_and(may_have_two_voters);
-        let partitions: Vec<_> = match has_level_2(&image) {
-            true => topics.partitions().filter(is_affected).cloned().collect(),
-            false => Vec::new(),
-        };
+        let partitions: Vec<_> = topics.partitions().filter(is_affected).cloned().collect();
         if !partitions.is_empty() {
             self.peers.stopping.add_this_node();
             self.announce_if_stopping();
@@ -95,9 +91,6 @@ impl Node {
     /// Demotes and promotes the other replica in the groups that this node leads.
     pub(crate) fn maintain_two_voters(&self) {
         let (image, topics) = (self.image(), self.hosted.topics.load_full());
-        if !has_level_2(&image) {
-            return;
-        }
         let (stopping, now_ms) = (&self.peers.stopping, self.context.clock.monotonic_ms());
         for partition in topics.partitions().filter(|it| it.established_epoch().is_some()) {
             let Some(assignment) = image.partition(partition.id).filter(|it| may_have_two_voters(it)) else {

@@ -1,7 +1,6 @@
 //! Opens the metadata's own replica: at startup, after it has failed, and after it has received its leader's files.
 
 use std::collections::BTreeSet;
-use std::io;
 use std::sync::Arc;
 
 use consensus::{FOUNDER, member_of};
@@ -12,7 +11,7 @@ use uuid::Uuid;
 use weir_settings::PartitionSettings;
 
 use crate::base::{METADATA_TOPIC, METADATA_TOPIC_ID};
-use crate::data_dir::{FORMAT_WITH_LEVEL_2, Meta};
+use crate::data_dir::Meta;
 use crate::node::Node;
 use crate::reconciler::ApplyMetadata;
 use crate::store::context::NodeContext;
@@ -96,10 +95,6 @@ impl Node {
     ) -> Result<bool, LogError> {
         let _apply_guard = self.reconciler.applying.lock();
         let metadata = self.hosted.metadata();
-        // Synced before the journal commits to a trimmed log, which older releases would misread.
-        let raised = self.metadata.require_format(FORMAT_WITH_LEVEL_2, &self.context);
-        let dir = self.context.data_dir.clone();
-        raised.map_err(|error| LogError::plain_io("raise the format of", dir, io::Error::other(error)))?;
         // Unsubscribe, or the subscriber would report the closing as a failure.
         if !finish_install::close_for_install(&metadata, manifest, || metadata.set_follower(None)) {
             return Ok(false);

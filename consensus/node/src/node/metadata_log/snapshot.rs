@@ -8,7 +8,6 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use weir_settings::SnapshotSettings;
 
-use crate::metadata::features::has_level_2;
 use crate::metadata::record::SnapshotPart;
 use crate::metadata::snapshot;
 use crate::node::Node;
@@ -67,14 +66,10 @@ impl Node {
         match &mut writer.writing {
             Some(writing) if is_committed(writing) => self.append_parts(writing),
             Some(_) => Ok(()),
-            None => {
-                // Older releases in a cluster would neither roll a segment for a snapshot nor trim their logs.
-                let is_useful = self.meta.place.is_none() || has_level_2(&committed.image);
-                match is_useful && writer.is_due(&committed, &settings, now_ms) {
-                    true => self.begin_snapshot(writer, (epoch, now_ms), settings.batch_bytes),
-                    false => Ok(()),
-                }
-            }
+            None => match writer.is_due(&committed, &settings, now_ms) {
+                true => self.begin_snapshot(writer, (epoch, now_ms), settings.batch_bytes),
+                false => Ok(()),
+            },
         }
     }
 
@@ -126,8 +121,7 @@ impl SnapshotWriter {
             return false;
         }
         let age_ms = now_ms.saturating_sub(*self.changed_at_ms.get_or_insert(now_ms));
-        // Below `weir.version` 2 the log is not trimmed by age, so a time-triggered snapshot would only take up space.
-        let is_old = settings.max_interval_ms.is_some_and(|max| age_ms >= max) && has_level_2(&committed.image);
+        let is_old = settings.max_interval_ms.is_some_and(|max| age_ms >= max);
         is_old || changed_bytes >= settings.max_bytes_between
     }
 }

@@ -2,19 +2,14 @@
 //!
 //! Order, each step synced before the next:
 //!
-//! 1. `weir.meta` has format 6, which keeps out releases that would replay the rest of the log into an empty image.
-//! 2. Level 2 of `weir.version` is committed, which keeps them out of the cluster. A standalone broker sets it here.
-//! 3. The snapshot's footer is below the high watermark, so it is committed and synced on this node. The snapshot is read back.
-//! 4. One journal write has the new log start offset and an applied index after the footer, so that a restart sees the footer.
-//! 5. [Retention](crate::maintenance::Retention) removes the segments below the log start offset.
+//! 1. The snapshot's footer is below the high watermark, so it is committed and synced on this node. The snapshot is read back.
+//! 2. One journal write has the new log start offset and an applied index after the footer, so that a restart sees the footer.
+//! 3. [Retention](crate::maintenance::Retention) removes the segments below the log start offset.
 
 use storage::log::{HeaderWalk, Segment, Step};
 use storage::planted::Bug;
 use weir_settings::SnapshotSettings;
 
-use crate::data_dir::FORMAT_WITH_LEVEL_2;
-use crate::metadata::features::{has_level_2, weir_version};
-use crate::metadata::image::Image;
 use crate::node::Node;
 use crate::reconciler::metadata_batches::{BatchSource, CommittedLog};
 use crate::reconciler::metadata_log::MetadataError;
@@ -33,32 +28,21 @@ impl Node {
 
     fn advance_metadata_start(&self) -> Result<(), MetadataError> {
         let (committed, metadata) = (self.metadata.published_state(), self.hosted.metadata());
-        let (reader, is_level_2) = (metadata.reader(), has_level_2(&committed.image));
+        let reader = metadata.reader();
         let mut newest = committed.snapshots.newest;
         if Bug::TrimmedBeforeSnapshotIsSynced.is_planted() {
             newest = committed.snapshots.last_header.map(|(offset, _)| offset);
         }
-        let Some(newest) = newest.filter(|_| is_level_2 || self.meta.place.is_none()) else {
+        let Some(newest) = newest else {
             return Ok(());
         };
-        let mut settings = *self.metadata_maintenance.settings.lock();
-        if !is_level_2 {
-            // Trimming prevents downgrades, which is not worth it for a small log.
-            settings.retention_ms = None;
-        }
+        let settings = *self.metadata_maintenance.settings.lock();
         let (segments, start) = (reader.segments(), reader.start_offset());
         let sizes = segments.iter().map(|it| (it.base_offset(), it.size()));
         let sizes: Vec<_> = sizes.filter(|(base, _)| *base >= start).collect();
         let skipped = segments.len() - sizes.len();
         let age_ms = |index: usize| Some(self.context.clock.wall_ms() - first_timestamp(&segments[skipped + index])?);
         let cutoff = first_retained_offset(&sizes, newest, &settings, age_ms);
-        if !is_level_2 {
-            // A repair may have trimmed the log already.
-            return match cutoff.is_some() || start > 0 {
-                true => self.raise_standalone_to_level_2(),
-                false => Ok(()),
-            };
-        }
         let Some(cutoff) = cutoff else { return Ok(()) };
         let log = CommittedLog::of(reader);
         for base in log.segments().into_iter().filter(|it| (cutoff..=newest).contains(it)) {
@@ -69,18 +53,11 @@ impl Node {
                     base < committed.end(),
                     "the metadata log would be trimmed beyond the applied image"
                 );
-                self.metadata.require_format(FORMAT_WITH_LEVEL_2, &self.context)?;
                 self.retention.apply_start_offsets(&[(metadata.clone(), base)]);
                 break;
             }
         }
         Ok(())
-    }
-
-    fn raise_standalone_to_level_2(&self) -> Result<(), MetadataError> {
-        self.metadata.require_format(FORMAT_WITH_LEVEL_2, &self.context)?;
-        let raise = |image: &Image| (!has_level_2(image)).then(|| weir_version(2)).into_iter().collect();
-        self.propose(raise).map(drop)
     }
 }
 

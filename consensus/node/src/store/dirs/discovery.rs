@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::{Dirs, LogDir, SecondaryDirs};
 use crate::data_dir::roster::{DirContent, Listed, ROSTER, Roster, boot_id, property_value, read_text};
-use crate::data_dir::{self, DataDirError, FORMAT_WITH_MULTIPLE_DIRS, META, Meta, raise_format, whole};
+use crate::data_dir::{self, DataDirError, META, Meta, whole};
 
 /// Fails if the first directory is empty but another has data, since starting would create a new node. Read-only.
 pub fn check_first(disk: &dyn Disk, first: &Path, further: &[PathBuf]) -> Result<(), DataDirError> {
@@ -56,7 +56,6 @@ impl Dirs {
             });
             let found = resolve_dir_ids(&roster, &further.dirs)?;
             if known.is_none() {
-                raise_format(&**disk, first, FORMAT_WITH_MULTIPLE_DIRS, journal.is_new)?;
                 roster.write(&**disk, first)?;
             }
             dirs.register_dirs(&mut roster, further.dirs, found, &homes)?;

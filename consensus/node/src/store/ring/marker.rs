@@ -1,4 +1,4 @@
-//! The list in `weir.meta` of the write-ahead rings that startup must replay. Older releases reject such a directory.
+//! The list in `weir.meta` of the write-ahead rings that startup must replay.
 //!
 //! Invariant: a ring is listed, durably, before its first frame, and leaves the list before its file is removed. A file that is not
 //! listed holds nothing that is needed; a listed ring without a file is a loss.
@@ -40,7 +40,7 @@ impl NodeContext {
         };
         dir.ring.leftovers.lock().push(LeftoverRing::empty(name));
         if let Some(repeated) = self.rate_limit_log("removing a write-ahead ring", &error) {
-            tracing::warn!(%error, repeated, "cannot remove a write-ahead ring; will retry. Until then, older releases cannot open the directory");
+            tracing::warn!(%error, repeated, "cannot remove a write-ahead ring; will retry");
         }
     }
 

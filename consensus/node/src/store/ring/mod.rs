@@ -6,8 +6,7 @@
 //! After large bursts ([`sizing`]) a larger ring replaces it ([`mod@file`]).
 //!
 //! Durability order:
-//! - the file and its directory entry, then its line in `weir.meta`, which locks out older releases, then the first
-//!   frame;
+//! - the file and its directory entry, then its line in `weir.meta`, then the first frame;
 //! - a frame, before its batches count as durable;
 //! - a segment, then the frame that frees its batches, before their blocks are overwritten;
 //! - all segments, then the removal of the line in `weir.meta`, before the file is removed.

@@ -340,20 +340,19 @@ fn a_shutdown_without_time_for_checkpoints_is_clean() {
 }
 
 #[test]
-fn ring_locks_out_older_releases_until_clean_shutdown() {
-    let scenario = || {
-        let fixture = Fixture::new();
-        fixture.produce(0, 100);
-        let while_running = format_of(&fixture.disk);
-        fixture.node.stop();
-        let is_gone = format_of(&fixture.disk) == "format=1" && ring_files(&fixture.disk).is_empty();
-        let is_complete = !fixture.disk.peek_device(&SEGMENT).unwrap().is_empty();
-        let fixture = fixture.after_power_cut();
-        // The file whose removal was lost is removed again, and a new one is made.
-        let is_restarted = fixture.ends() == [1, 0] && ring_files(&fixture.disk).len() == 1;
-        while_running == "format=1001" && is_gone && is_complete && is_restarted
-    };
-    assert_detects(Bug::RingFormatNotRaised, scenario);
+fn ring_is_listed_until_clean_shutdown() {
+    let fixture = Fixture::new();
+    fixture.produce(0, 100);
+    assert_eq!(format_of(&fixture.disk), "format=1008");
+    fixture.node.stop();
+    assert_eq!(
+        (&*format_of(&fixture.disk), ring_files(&fixture.disk).len()),
+        ("format=8", 0)
+    );
+    assert!(!fixture.disk.peek_device(&SEGMENT).unwrap().is_empty());
+    let fixture = fixture.after_power_cut();
+    // The file whose removal was lost is removed again, and a new one is made.
+    assert!(fixture.ends() == [1, 0] && ring_files(&fixture.disk).len() == 1);
 }
 
 /// Whether a node has all its batches after a power cut at each disk operation of `interrupted`.

@@ -6,9 +6,6 @@ use kafka_protocol::messages::streams_group_topology_description_update_request:
     TopologyDescription, TopologyDescriptionSubtopology,
 };
 use kafka_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupTopologyDescriptionUpdateRequest};
-use node::metadata::features::WEIR;
-use node::metadata::record::{Directory, Record as Metadata, RegisterBrokerRecord};
-use uuid::Uuid;
 
 use super::rig::*;
 use crate::group::streams::status_code;
@@ -70,26 +67,6 @@ fn static_member_regains_tasks_without_rebalance_across_restart() {
     rig.send(&as_static(heartbeat("b", -2)));
     rig.harness.advance(45_000);
     assert_eq!(rig.state(), "Empty");
-}
-
-#[test]
-fn static_members_require_finalized_feature_level() {
-    let (mut rig, id) = (Rig::ready(), Uuid::from_u128(1));
-    rig.topics.apply([Metadata::RegisterBroker(RegisterBrokerRecord {
-        broker_id: 1,
-        incarnation_id: id,
-        broker_epoch: 0,
-        endpoints: Vec::new(),
-        rack: None,
-        fenced: false,
-        directory: Some(Directory { id, epoch: 0 }),
-        further_dirs: 0,
-    })]);
-    let request = as_static(join_request("a", "one"));
-    assert_eq!(rig.send(&request).error_code, code(ResponseError::InvalidRequest));
-    assert_eq!(rig.send(&join_request("b", "two")).error_code, 0);
-    rig.topics.apply([WEIR.at_max()]);
-    assert_eq!(rig.send(&request).error_code, 0);
 }
 
 #[test]

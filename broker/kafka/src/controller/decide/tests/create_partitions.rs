@@ -1,5 +1,6 @@
 use kafka_protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
 use kafka_protocol::messages::{BrokerId, CreatePartitionsRequest, CreateTopicsRequest};
+use storage::journal::GroupId;
 
 use crate::controller::decide::{create_partitions, create_topics};
 use crate::controller::fixture::{Cluster, config, name, topic};
@@ -37,7 +38,8 @@ fn partitions_are_added_with_the_topics_replication_factor() {
     assert_eq!(codes(&mut cluster, vec![grow("a", 5), grow("b", 2)]), [0, 0]);
     let a = cluster.image.topic("a").unwrap();
     assert_eq!(a.partitions.len(), 5);
-    assert!(a.partitions.iter().all(|partition| partition.replicas.len() == 2));
+    let listed = |index| cluster.image.placement(GroupId::new(a.id, index)).unwrap().listed.len();
+    assert!((0..5).all(|index| listed(index) == 2));
     assert_eq!(cluster.image.partition_count(), 7);
 }
 

@@ -8,24 +8,19 @@ use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, CreatePartitionsRequest, CreateTopicsRequest,
     DescribeTopicPartitionsRequest, ListPartitionReassignmentsRequest, MetadataRequest,
 };
-use node::metadata::decide::settle;
-use node::metadata::features::WEIR;
+use node::metadata::decide::{register_broker, settle};
 use node::metadata::image::Topic;
 use node::metadata::topic_name::INTERNAL_TOPICS;
 use storage::journal::GroupId;
 
-use crate::controller::decide::{Decision, auto_create_topics, create_partitions, create_topics, reassign_partitions};
+use crate::controller::decide::{auto_create_topics, create_partitions, create_topics, reassign_partitions};
 use crate::controller::describe::{
     LeaderAndEpoch, PartitionLeaders, View, describe_topic_partitions, list_partition_reassignments, metadata,
 };
-use crate::controller::fixture::{Cluster, LISTENER, name, topic};
+use crate::controller::fixture::{Cluster, LISTENER, name, registration, topic};
 
 fn brokers(ids: &[i32]) -> Vec<BrokerId> {
     ids.iter().copied().map(BrokerId).collect()
-}
-
-fn upgrade(cluster: &mut Cluster) {
-    cluster.apply(Decision::from_iter([WEIR.at_max()]));
 }
 
 /// Creates `t` with one partition on brokers 1 and 2.
@@ -39,7 +34,6 @@ fn create_pair(cluster: &mut Cluster) {
 
 fn with_pair(count: i32) -> Cluster {
     let mut cluster = Cluster::new(count);
-    upgrade(&mut cluster);
     create_pair(&mut cluster);
     cluster
 }
@@ -182,9 +176,7 @@ fn a_reassignment_is_listed_and_cancelled_without_the_tie_breaker() {
 fn failure_to_add_a_tie_breaker_reports_the_cause() {
     let add = |cluster: &mut Cluster| reassign(cluster, &[&[1, 2]], Some(TieBreakerChange::Add));
     assert!(add(&mut with_pair(2)).1.contains("no third broker"));
-    let mut cluster = Cluster::new(3);
-    create_pair(&mut cluster);
-    assert!(add(&mut cluster).1.contains("weir cluster upgrade"));
-    upgrade(&mut cluster);
+    let mut cluster = with_pair(2);
+    cluster.apply(register_broker(&cluster.image, &registration(3, 9092)));
     assert_eq!((add(&mut cluster).0, tie_breaker(&cluster, "t", 0)), (0, Some(3)));
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use storage::disk::simulated::{CrashOptions, Fault};
-use storage::disk::{Disk, SimulatedDisk, read_file};
+use storage::disk::{Disk, SimulatedDisk};
 
 use super::{PATHS, commit_metadata, create, disks, move_all, read, request_move, setting, start, start_with, write};
 use crate::data_dir::roster::Roster;
@@ -42,20 +42,15 @@ fn offline_reasons(node: &Node) -> Vec<&str> {
 }
 
 #[test]
-fn adding_directories_keeps_data_and_raises_format() {
+fn adding_directories_keeps_data() {
     let disks = disks(1);
     let node = start_with(&disks[0], &[]).unwrap();
     create(&node, "t", 3, &[]);
     (0..3).for_each(|index| _ = write(&node, &partition_at(&node, index), "key", "value"));
-    let format = |dir_index: usize| {
-        read_file(&disks[dir_index], &Path::new(PATHS[dir_index]).join("weir.meta")).unwrap()[..9].to_vec()
-    };
-    assert_eq!(format(0), b"format=1\n");
     assert_eq!(Roster::read(&disks[0], Path::new(PATHS[0])).unwrap(), None);
     drop(node);
     let node = start(&disks).unwrap();
     assert_eq!(records(&node), [1, 1, 1]);
-    assert!((0..3).all(|dir_index| format(dir_index) == b"format=5\n"));
     create(&node, "new", 4, &[]);
     let places = (0..4).map(|index| node.topics().partition("new", index).unwrap().dir().index);
     assert_eq!(places.filter(|dir_index| *dir_index == 0).count(), 0);

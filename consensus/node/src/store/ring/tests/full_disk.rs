@@ -63,7 +63,7 @@ fn ring_can_be_removed_on_a_full_disk() {
             fixture.disk.kill(false);
             assert_eq!(
                 (&*format_of(&fixture.disk), ring_files(&fixture.disk).len()),
-                ("format=1", 0)
+                ("format=8", 0)
             );
             return;
         }
@@ -85,6 +85,6 @@ fn missing_ring_is_unlisted_when_disk_space_is_freed() {
     let fixture = Fixture::open(fixture.disk).unwrap();
     fixture.disk.clear_faults();
     fixture.housekeep();
-    assert_eq!(format_of(&fixture.disk), "format=1");
+    assert_eq!(format_of(&fixture.disk), "format=8");
     assert_eq!(fixture.after_power_cut().ends(), [1, 0]);
 }

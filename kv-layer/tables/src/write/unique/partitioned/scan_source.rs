@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use model::Result;
 use model::unavailable::BEING_BUILT;
-use node::metadata::features::has_level_2;
 use storage::journal::GroupId;
 
 use crate::rpc::{DuplicateScanReply, DuplicateScanStep, Request, Response, unexpected_response};
@@ -40,9 +39,7 @@ impl Table {
 
     fn is_remote(&self, id: GroupId) -> bool {
         let here = self.node.topics().partition_by_id(id.topic_id, id.partition);
-        self.participant.is_some()
-            && has_level_2(&self.node.image())
-            && here.is_none_or(|it| it.dir().offline_reason().is_some())
+        self.participant.is_some() && here.is_none_or(|it| it.dir().offline_reason().is_some())
     }
 
     pub(super) async fn scan_source(&self, id: GroupId) -> Result<ScanSource> {
