@@ -32,7 +32,7 @@ part_tiered() {
 # Uses the binary that users get, unless WEIR_BIN names another one with SQL.
 part_soak() {
     local package=$root/target/soak.deb options=(--minutes "${WEIR_SOAK_MINUTES:-120}" --rate "${WEIR_SOAK_RATE:-1}")
-    local old=${WEIR_SOAK_OLD:-4b8d80b7}
+    local old=${WEIR_SOAK_OLD:-b3bf4d71}
     [ ! -f "$old" ] || old=$(realpath "$old")
     [ -z "${WEIR_SOAK_SEED:-}" ] || options+=(--seed "$WEIR_SOAK_SEED")
     [ -n "${WEIR_BIN:-}" ] || CARGO_TARGET_DIR=target cargo build --locked --profile dist -p weir-broker --features sql

@@ -12,8 +12,8 @@ from harness import paths, seaweedfs
 from harness.process import Failure
 
 from .. import load
-from ..upgrade import release_binary
 from .installation import Installation
+from .releases import release_binary
 
 # Minutes times rate. The checker holds the history in memory, and the topics that are not tiered must fit on the disks.
 MAX_WORK = 480
@@ -49,7 +49,7 @@ def _options() -> argparse.Namespace:
     build = parser.add_mutually_exclusive_group(required=True)
     build.add_argument("--package", type=Path, metavar="DEB", help="the Debian package, which is unpacked but not installed")
     build.add_argument("--weir", type=Path, metavar="BIN", help="a binary instead")
-    parser.add_argument("--old", metavar="COMMIT_OR_BIN", help="start on this release, and upgrade under load")
+    parser.add_argument("--old", metavar="COMMIT_OR_BIN", help="start on this release, and upgrade with a full stop under load")
     parser.add_argument("--minutes", type=float, default=120, help="of load after the upgrade (120)")
     parser.add_argument("--rate", type=float, default=1, help="scales the load (1)")
     parser.add_argument("--seed", type=int, default=secrets.randbits(32), help="chooses the faults, but not their timing (random)")

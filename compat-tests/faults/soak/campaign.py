@@ -40,6 +40,12 @@ class SoakFaults(Faults):
     def replace_disk(self) -> None:
         self.replace_disks(self._split(self.spared)[0][:1])
 
+    def full_stop(self) -> None:
+        self._note("full stop", self._scene.numbers)
+        for node in self._scene.nodes.values():
+            node.stop()
+        self._scene.start_nodes()
+
     def kill_client(self) -> None:
         family = self._random.choice(FAMILIES)
         self._note("kill of a client", family)
@@ -122,17 +128,14 @@ class Campaign:
         note(f"the load runs on {cluster.cli}")
         if self._old:
             self._upgrade()
-        with self._report.checking("workloads"):
-            self._workloads.after_finalize()
 
     def _upgrade(self) -> None:
         cluster = self._cluster
         cluster.wait("the earlier release has taken a backup", lambda: [] if self._report.counts["backups"] else ["no backup"])
         for node in cluster.nodes.values():
             node.binary = self._installation.binary
-        self._inject("upgrade", Faults.rolling_restart)
+        self._inject("upgrade", SoakFaults.full_stop)
         cluster.cli = self._installation.binary
-        note("; ".join(cluster.weir("cluster", "upgrade").splitlines()))
         self._report.count("upgrades")
 
     def _soak(self, seconds: float) -> None:

@@ -10,9 +10,8 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaExcepti
 
 from harness.process import Failure
 
-from ...upgrade_tables import BY_SHOP, SHOPS
 from .client import REQUEST_TIMEOUT, RETRY_TIMEOUT, Client, Endpoint, eventually
-from .ledgers import Rows, Stream, Views, check
+from .ledgers import BY_SHOP, SHOPS, Rows, Stream, Views, check
 from .workload import Options, Workload
 
 TOPIC, COMPACTED, LATEST, TOTALS = "app_events", "app_compacted", "app_latest", "app_totals"

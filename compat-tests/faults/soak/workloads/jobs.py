@@ -1,6 +1,5 @@
 """Redis counters, whose retries can count twice, and a queue whose script deduplicates its retries."""
 
-from collections.abc import Callable
 from typing import Any
 
 from harness.process import Failure
@@ -20,21 +19,16 @@ if redis.call('rpush', KEYS[2], ARGV[1]) > tonumber(ARGV[2]) then
 end
 """
 NOT_EXECUTED = ("LOADING ", "TRYAGAIN ", "out of space")
-# The earlier release reports temporary failures with ERR.
-EARLIER_FAILURES = ("may have been written", "was not applied", "is unavailable", "timed out")
 
 
 class Jobs(Workload):
     def __init__(self, endpoint: Endpoint, options: Options):
         super().__init__(endpoint, options)
         self._counters = {f"counter-{number}": Counter() for number in range(COUNTERS)}
-        self._pushed, self._is_finalized = 0, False
+        self._pushed = 0
 
     def set_up(self) -> None:
         self.create("kv", TABLE, 1, "--config=kv.value=bytes")
-
-    def after_finalize(self) -> None:
-        self._is_finalized = True
 
     def step(self) -> None:
         key, counter = self.random.choice(list(self._counters.items()))
@@ -46,7 +40,7 @@ class Jobs(Workload):
                 counter.unknown += 1
                 raise
 
-        self.client.call(self._connect, increment)
+        self.client.call(_Redis, increment)
         self._pushed += 1
         self._command(self.client, "EVAL", ENQUEUE, 3, "pushed", "queue", "finished", self._pushed, QUEUE_CAPACITY)
         self.verify(self.client)
@@ -61,18 +55,14 @@ class Jobs(Workload):
         check("a table that was not tiered", client.scan(TABLE), {})
 
     def _command(self, client: Client, *words: object) -> Any:
-        return client.call(self._connect, lambda it: it.command(*words))
-
-    def _connect(self, client: Client) -> "_Redis":
-        return _Redis(client, lambda: self._is_finalized)
+        return client.call(_Redis, lambda it: it.command(*words))
 
 
 class _Redis(Connection):
     """Raises `Retriable` if a command had no effect, and `OSError` if its outcome is unknown."""
 
-    def __init__(self, client: Client, is_finalized: Callable[[], bool]):
+    def __init__(self, client: Client):
         super().__init__(client.address)
-        self._is_finalized = is_finalized
         self._input.close()
         self._socket.settimeout(REQUEST_TIMEOUT)
         self._socket = client.tls.wrap_socket(self._socket, server_hostname=client.address.rsplit(":", 1)[0])
@@ -84,7 +74,5 @@ class _Redis(Connection):
         reply = self.ask([str(word).encode() for word in words])
         if not isinstance(reply, Error):
             return reply
-        if not self._is_finalized() and reply.startswith("ERR ") and any(it in reply for it in EARLIER_FAILURES):
-            raise ConnectionError(reply)
         kind = Retriable if any(it in reply for it in NOT_EXECUTED) else Failure
         raise kind(f"{words[0]}: {reply}")

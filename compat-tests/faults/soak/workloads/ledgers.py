@@ -9,6 +9,8 @@ from harness.process import Failure
 Row = dict[str, Any]
 Rows = dict[str, Row]
 
+SHOPS = ("lima", "oslo", "rome")
+BY_SHOP = ("--group-by", "shop", "--sum", "total", "--max", "id")
 MAX_REPORTED_KEYS = 5
 # docs/tables/ttl.md allows a node's clock to be off by about 3 seconds.
 CLOCK_TOLERANCE = 4

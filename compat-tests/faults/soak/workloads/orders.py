@@ -6,12 +6,12 @@ from contextlib import suppress
 from http.client import HTTPException
 from typing import Any
 
-from ...upgrade_tables import BY_SHOP, COLUMNS, SHOPS
 from . import sql
 from .client import Client, Endpoint, eventually, https
-from .ledgers import Row, Rows, WatchedRows, by_shop, check
+from .ledgers import BY_SHOP, SHOPS, Row, Rows, WatchedRows, by_shop, check
 from .workload import Options, Workload
 
+COLUMNS = "id bigint primary key, shop text, total numeric(12,2), placed_at timestamptz"
 TABLE, VIEW = "app_orders", "app_revenue"
 KEYS = 200
 # So few that rows often ask for a receipt that is taken, or that another partition has just released.
@@ -64,18 +64,15 @@ class Watch(Workload):
 class Orders(Workload):
     def __init__(self, endpoint: Endpoint, options: Options, watched: WatchedRows):
         super().__init__(endpoint, options)
-        self._watched, self._is_finalized = watched, False
+        self._watched = watched
         self._rows: Rows = {}
         self._revisions: dict[str, str] = {}
 
     def set_up(self) -> None:
         self.create("kv", TABLE, 3, "--index", "shop+total", tiered=())
         self.admin("kv", "add-index", TABLE, "receipt:unique")
-
-    def after_finalize(self) -> None:
         self.admin("kv", "columns", TABLE, "--set", f"{COLUMNS}, receipt bigint")
         self.create("view", VIEW, 1, "--from", TABLE, *BY_SHOP)
-        self._is_finalized = True
 
     def step(self) -> None:
         key = str(self.random.randrange(KEYS))
@@ -85,7 +82,7 @@ class Orders(Workload):
         else:
             self._put(key)
         check(f"order {key} after its write", self.client.get(TABLE, key), self._rows.get(key))
-        if self._is_finalized and self.options.sql:
+        if self.options.sql:
             sql.check_lookup(self.client, TABLE, key, self._rows.get(key))
         if self.steps % STEPS_PER_FULL_CHECK == 0:
             self.verify(self.client)
@@ -97,12 +94,11 @@ class Orders(Workload):
         conditions: dict[str, Callable[[Row], bool]] = {
             f"shop = '{shop}' and total >= 20": lambda row: row["shop"] == shop and row["total"] >= 20,
             "receipt < 100": lambda row: row["receipt"] < 100,
+            "placed_at < '2026-03-01 14:00+02'": lambda row: row["placed_at"] < "2026-03-01T12",
         }
-        if self._is_finalized:
-            conditions["placed_at < '2026-03-01 14:00+02'"] = lambda row: row["placed_at"] < "2026-03-01T12"
-            check("the retracting view", client.scan(VIEW, fresh="true"), by_shop(self._rows.values()))
-            if self.options.sql:
-                sql.check_reports(client, TABLE, VIEW, self._rows)
+        check("the retracting view", client.scan(VIEW, fresh="true"), by_shop(self._rows.values()))
+        if self.options.sql:
+            sql.check_reports(client, TABLE, VIEW, self._rows)
         for where, matches in conditions.items():
             check(where, client.scan(TABLE, where=where), {key: row for key, row in self._rows.items() if matches(row)})
 

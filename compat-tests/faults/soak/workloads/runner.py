@@ -58,10 +58,6 @@ class Workloads:
             thread.start()
             self._threads.append((thread, stopping))
 
-    def after_finalize(self) -> None:
-        for workload in self._workloads:
-            workload.after_finalize()
-
     def progress(self) -> dict[str, Progress]:
         """Raises `Failure` if an application has failed."""
         if self._failures:

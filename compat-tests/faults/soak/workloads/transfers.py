@@ -21,8 +21,6 @@ class Transfers(Workload):
         self.create("kv", TABLE, 3, "--config=kv.value=bytes", tiered=())
         # A cluster's first cross-partition transaction needs all nodes, so it must precede the faults.
         self._transfer({key: 1 if number % 2 else -1 for number, key in enumerate(ACCOUNTS)})
-
-    def after_finalize(self) -> None:
         # Scaled down like the other internal topics. With its default, the first compaction would come after a day.
         self.client.endpoint.admin("config", "set", f"segment.bytes={1 << 20}", "--topic", "__table_commits")
 

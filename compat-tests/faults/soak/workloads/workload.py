@@ -30,10 +30,7 @@ class Workload(ABC):
         self.tiered_topics: list[str] = []
 
     def set_up(self) -> None:
-        """Creates topics, using only what the earlier release supports."""
-
-    def after_finalize(self) -> None:
-        """Enables what needs this release. It runs concurrently with `step`."""
+        """Creates topics, using only what the release before the upgrade supports."""
 
     @abstractmethod
     def step(self) -> None:
