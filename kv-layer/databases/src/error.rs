@@ -32,7 +32,7 @@ pub enum Error {
 
 /// A kind of constraint that has rejected a row.
 ///
-/// [`Error`] is released API and cannot get new variants, so the kind is encoded as the advice line of the message. A
+/// Most callers treat it as any other [`Error::Wrong`], so the kind is encoded as the advice line of the message. A
 /// database message cannot imitate that line, because [`sanitize_message`] removes line breaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Violation {

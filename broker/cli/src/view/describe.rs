@@ -26,7 +26,7 @@ pub(crate) struct ViewInfo {
     #[serde(flatten)]
     view: Description,
     owner: Option<String>,
-    /// The value of `weir.view`. Earlier releases do not send it.
+    /// The value of `weir.view`. It is withheld if it holds a secret.
     setting: Option<String>,
 }
 
