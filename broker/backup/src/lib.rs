@@ -35,17 +35,14 @@ use std::fmt::Display;
 pub use error::Error;
 pub use manifest::{Manifest, Summary};
 pub use prune::{Pruned, prune};
-pub use restore::remote::{RemoteRestoreError, RestoredFromRemote, TopicEnd, restore_from_remote};
+pub use restore::remote::{RemoteOptions, RemoteRestoreError, RestoredFromRemote, TopicEnd, restore_from_remote};
 pub use restore::{Restore, Restored, UnsealUsers, Wanted, restore};
 pub use source::{ClusterSource, Offsets, Source};
 pub use store::Store;
 pub use take::{Taken, take};
+pub use tiered::probe::answer_probes;
 pub use tiered::{SaveError, SealUsers, StateSaver};
 pub use verify::{Verified, verify};
-pub use {
-    restore::remote::{RemoteOptions, restore_from_remote_with},
-    tiered::probe::answer_probes,
-};
 
 /// Number of partitions copied concurrently. Each holds up to two files in memory.
 const MAX_CONCURRENT_PARTITIONS: usize = 8;

@@ -45,7 +45,7 @@ pub(super) async fn available_offsets(
     let mut problems = BTreeSet::new();
     let mut troubles = None;
     let queries = offset_queries(partitions, spec);
-    for (partition, offset) in cluster.offsets_by_partition_with(&queries, if_deleted).await? {
+    for (partition, offset) in cluster.offsets_by_partition(&queries, if_deleted).await? {
         let problem = match offset {
             Ok(offset) => {
                 offsets.extend(offset.map(|offset| (partition, offset)));

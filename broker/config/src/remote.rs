@@ -19,7 +19,6 @@ const REQUESTS_PER_READER_THREAD: usize = 8;
 
 /// Tiered storage on a broker.
 #[derive(Debug, Clone, PartialEq)]
-#[non_exhaustive]
 pub struct RemoteConfig {
     /// `weir.remote.store`.
     pub store: String,
@@ -95,8 +94,10 @@ pub(super) fn default_max_uploads(settings: &Settings) -> usize {
 
 fn node_settings(settings: &Settings) -> RemoteSettings {
     let unsigned = |name| settings.long(name).unsigned_abs();
-    let mut remote = RemoteSettings::default();
-    remote.interval_ms = unsigned("remote.log.manager.task.interval.ms");
+    let mut remote = RemoteSettings {
+        interval_ms: unsigned("remote.log.manager.task.interval.ms"),
+        ..RemoteSettings::default()
+    };
     remote.max_uploads = settings.count("remote.log.manager.copier.thread.pool.size");
     remote.max_rounds = remote.max_uploads + settings.count("remote.log.manager.expiration.thread.pool.size");
     if settings.origin("remote.log.manager.copier.thread.pool.size") == weir_settings::Origin::Default {

@@ -42,7 +42,7 @@ pub async fn facts_of(cluster: &Cluster) -> Result<Facts, ClientError> {
         partitions.map(|partition| ((topic.name.clone(), partition.index), OffsetSpec::Latest))
     });
     let specs: Vec<(TopicPartition, OffsetSpec)> = specs.collect();
-    let ends = cluster.offsets_by_partition_with(&specs, IfDeleted::Skip).await?;
+    let ends = cluster.offsets_by_partition(&specs, IfDeleted::Skip).await?;
     // A topic can look faulty while it is being deleted.
     cluster.retain_existing(&mut topics).await?;
     let unanswered: BTreeMap<_, _> = ends

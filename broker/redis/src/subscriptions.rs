@@ -31,8 +31,6 @@ pub enum Source {
     Channel,
     /// All channels that match a glob pattern.
     Pattern,
-    /// Changes to a collection, identified by the key of its head record.
-    Head,
 }
 
 impl Source {
@@ -90,7 +88,7 @@ impl Subscriptions {
             .into_iter()
             .flat_map(HashMap::values)
             .for_each(|inbox| visit(None, inbox));
-        for ((_, pattern), inboxes) in table.range((Source::Pattern, Bytes::new())..(Source::Head, Bytes::new())) {
+        for ((_, pattern), inboxes) in table.range((Source::Pattern, Bytes::new())..) {
             if matches(pattern, channel) {
                 inboxes.values().for_each(|inbox| visit(Some(pattern), inbox));
             }
@@ -136,19 +134,6 @@ impl Subscriptions {
             }
             inbox.notify.notify_one();
         });
-    }
-
-    /// Wakes the subscribers of the collections with these head keys.
-    pub fn stir(&self, table: &str, heads: Vec<Bytes>) {
-        if heads.is_empty() {
-            return;
-        }
-        let tables = self.0.read();
-        let Some(table) = tables.get(table) else { return };
-        let waiting = heads.into_iter().filter_map(|head| table.get(&(Source::Head, head)));
-        waiting
-            .flat_map(HashMap::values)
-            .for_each(|inbox| inbox.notify.notify_one());
     }
 }
 

@@ -17,9 +17,6 @@ use super::{connection_quotas, ephemeral};
 /// An error that prevents the broker from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// Never returned; kept for source compatibility.
-    #[error("`weir serve` does not support this system")]
-    OtherSystem,
     /// The configuration cannot be loaded.
     #[error(transparent)]
     Config(#[from] LoadError),

@@ -6,7 +6,6 @@ pub use crate::rebalance::{decode, encode};
 
 /// A repair runs in the background: the same request is repeated until its reply is no longer [`Reply::Running`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Request {
     /// To the controller: repairs the state shared by all partitions.
     Store(Options),
@@ -19,7 +18,6 @@ pub enum Request {
 /// The operator's command-line options.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Options {
     /// A random id of this invocation of the command.
     pub run: u64,
@@ -33,7 +31,6 @@ pub struct Options {
 
 /// The reply to a [`Request`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Reply {
     /// Still in progress: poll again.
     Running,
@@ -50,7 +47,6 @@ pub enum Reply {
 /// The findings and outcome of a repair, as messages for the operator.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Report {
     pub problems: Vec<String>,
     /// The data that the repair discards.

@@ -104,20 +104,11 @@ impl Replica {
     }
 
     /// Calls [`storage::log::Log::expired_before`], and anchors the new segment if the log rolls.
-    pub fn expired_before(&mut self, now_ms: i64) -> Result<Option<i64>, ReplicaError> {
-        self.expired_locally_before(now_ms, None)
-    }
-
-    /// Like [`Replica::expired_before`], but uses a tiered log's local retention limits if given.
-    pub fn expired_locally_before(
-        &mut self,
-        now_ms: i64,
-        local: Option<LocalRetention>,
-    ) -> Result<Option<i64>, ReplicaError> {
+    pub fn expired_before(&mut self, now_ms: i64, local: Option<LocalRetention>) -> Result<Option<i64>, ReplicaError> {
         self.with_core(|core| {
             let before = core.node.store().log.end().segment_base;
             let log = &mut core.raft_log().log;
-            let expired = match log.expired_locally_before(now_ms, local) {
+            let expired = match log.expired_before(now_ms, local) {
                 Ok(expired) => expired,
                 Err(error) if !log.is_poisoned() => {
                     tracing::warn!(group = %core.group, %error, "cannot determine which segments have expired");

@@ -86,10 +86,6 @@ impl Bucket {
         }
     }
 
-    pub async fn put_owner(&self, owner: &Owner) -> Result<(), RemoteError> {
-        self.put(OWNER, owner.encode().into()).await
-    }
-
     /// See [`Store::replace_owner`].
     pub async fn replace_owner(&self, expected: Option<&Owner>, new: &Owner) -> Result<(), RemoteError> {
         let reply = self.store.replace_owner(expected.cloned(), new.clone());

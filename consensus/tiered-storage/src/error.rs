@@ -4,7 +4,6 @@ use crate::bucket::Operation;
 
 /// A failure of the remote log. No variant means that an offset is out of range.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum RemoteError {
     /// A request failed; a retry may succeed.
     #[error("the remote store failed to {operation} {name}: {reason}")]

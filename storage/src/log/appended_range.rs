@@ -33,12 +33,8 @@ impl AppendedRange {
     }
 
     /// Starts writing the segment to the device, up to these batches. See [`DiskFile::start_writeback`].
-    pub fn start_writeback(&self) {
-        self.start_writeback_leaving(0);
-    }
-
-    /// Like [`Self::start_writeback`], but excludes the last `bytes`.
-    pub fn start_writeback_leaving(&self, bytes: u64) {
+    /// Leaves out the last `bytes`.
+    pub fn start_writeback(&self, bytes: u64) {
         let end = (self.position + self.bytes).saturating_sub(bytes);
         self.file.start_writeback(end - end % WRITEBACK_ALIGNMENT);
     }

@@ -67,12 +67,8 @@ pub struct RepairPlan {
 
 /// Reads the whole log and plans a repair, or returns `None` if it is intact. `found` is corruption reported by
 /// recovery, which can detect more than the files alone show.
-pub fn plan(files: &LogFiles, group: &GroupState, found: Option<&Corruption>) -> Result<Option<RepairPlan>, LogError> {
-    plan_with(files, group, found, &RingBatches::default())
-}
-
-/// Like [`plan`], but also avoids reusing the offsets of batches in the write-ahead ring.
-pub fn plan_with(
+/// The plan does not reuse the offsets of batches in the write-ahead ring.
+pub fn plan(
     files: &LogFiles,
     group: &GroupState,
     found: Option<&Corruption>,

@@ -220,11 +220,6 @@ impl Replacement {
     pub fn discard(&self) {
         remove_cleaned_files(&self.files, self.cleaned.base_offset);
     }
-
-    /// Bytes freed by the replacement.
-    pub fn saved_bytes(&self) -> i64 {
-        self.old.iter().map(|segment| segment.size() as i64).sum::<i64>() - self.cleaned.size as i64
-    }
 }
 
 impl Log {

@@ -33,16 +33,8 @@ impl Log {
     /// Returns the base offset of the first segment to keep, if earlier ones exceed `retention.ms` or `retention.bytes`
     /// or lie below the log start offset. Only committed segments expire. A fully expired active segment is rolled so
     /// that it can be removed.
-    pub fn expired_before(&mut self, now_ms: i64) -> Result<Option<i64>, LogError> {
-        self.expired_locally_before(now_ms, None)
-    }
-
-    /// Like [`Self::expired_before`], but uses the `local` limits if given.
-    pub fn expired_locally_before(
-        &mut self,
-        now_ms: i64,
-        local: Option<LocalRetention>,
-    ) -> Result<Option<i64>, LogError> {
+    /// A tiered log's `local` limits replace those of the configuration.
+    pub fn expired_before(&mut self, now_ms: i64, local: Option<LocalRetention>) -> Result<Option<i64>, LogError> {
         if self.is_poisoned() {
             return Ok(None);
         }

@@ -36,7 +36,6 @@ macro_rules! budgets {
     ($(#[$doc:meta] $name:ident: $share:literal, $max:expr, $setting:expr;)*) => {
         /// One subsystem's share of the total memory.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        #[non_exhaustive]
         pub enum Budget {
             $(#[$doc] $name,)*
         }

@@ -39,8 +39,10 @@ impl Snapshots {
         let mut random = Random::new(!seed);
         let max_bytes_between = [1, 300, 1_500][random.below(3) as usize];
         let of_node = |_| {
-            let mut settings = SnapshotSettings::default();
-            settings.max_bytes_between = max_bytes_between;
+            let mut settings = SnapshotSettings {
+                max_bytes_between,
+                ..SnapshotSettings::default()
+            };
             settings.max_interval_ms = Some(random.between(200, 3_000));
             settings.retention_bytes = random.percent(80).then(|| random.below(3) * 2_000);
             settings.retention_ms = Some(random.between(0, 3_000));

@@ -87,7 +87,7 @@ async fn log_ends(cluster: &Cluster, topics: &[Topic]) -> BTreeMap<Uuid, Vec<i64
         .map(|it| (it, OffsetSpec::Latest))
         .collect();
     let mut found = cluster
-        .offsets_by_partition_with(&queries, IfDeleted::Skip)
+        .offsets_by_partition(&queries, IfDeleted::Skip)
         .await
         .unwrap_or_default();
     let mut end = |partition| found.remove(&partition).and_then(|it| it.ok()?).unwrap_or(0);

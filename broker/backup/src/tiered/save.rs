@@ -29,7 +29,6 @@ pub type SealUsers<'a> = &'a dyn Fn(&Image) -> Result<Vec<u8>, String>;
 
 /// Why the cluster state could not be saved completely.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum SaveError {
     /// Access to the remote store failed.
     #[error(transparent)]

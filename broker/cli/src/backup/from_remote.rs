@@ -78,7 +78,7 @@ impl FromRemoteArgs {
             force: self.force,
         };
         let may_repair = restore.wanted.accepts_loss && !self.dry_run && !self.read_only;
-        let restored = backup::restore_from_remote_with(&bucket, keys, restore, options).await;
+        let restored = backup::restore_from_remote(&bucket, keys, restore, options).await;
         if let Some(Err(error)) = folder.filter(|_| may_repair).map(|it| fix_ownership(&it)) {
             eprintln!("weir: make sure that the brokers can read the new files in {url}: {error}");
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::error::{ToolError, explain, failed};
 use crate::partitions::offset_queries;
 use crate::time::parse_time;
-use client::admin::{OffsetSpec, TopicPartition};
+use client::admin::{IfDeleted, OffsetSpec, TopicPartition};
 use client::consume::Position;
 use client::{Cluster, ErrorCode};
 
@@ -119,7 +119,7 @@ async fn known_end_offsets(
     partitions: &[TopicPartition],
 ) -> Result<BTreeMap<TopicPartition, Option<i64>>, ToolError> {
     let specs = offset_queries(partitions, OffsetSpec::Latest);
-    let ends = cluster.offsets_by_partition(&specs).await?;
+    let ends = cluster.offsets_by_partition(&specs, IfDeleted::Fail).await?;
     Ok(ends.into_iter().filter_map(|(it, end)| Some((it, end.ok()?))).collect())
 }
 

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use storage::journal::{GroupId, GroupState, Journal, Record};
-use storage::log::repair::{RepairPlan, plan_with};
+use storage::log::repair::{RepairPlan, plan};
 use storage::log::{LogError, LogFiles, Recovery, StopKind, still_damaged};
 use storage::ring::RingBatches;
 
@@ -113,7 +113,7 @@ pub(super) fn plan_repair(
     ring: &RingBatches,
 ) -> Result<Option<RepairPlan>, String> {
     let noted = still_damaged(files, group).map_err(|error| error.to_string())?;
-    plan_with(files, group, noted.as_ref(), ring).map_err(|error| error.to_string())
+    plan(files, group, noted.as_ref(), ring).map_err(|error| error.to_string())
 }
 
 /// Drops corrupt parts of the metadata log that a later snapshot replaces, and plans the repair of the rest.

@@ -123,7 +123,7 @@ async fn not_uploaded_offsets(cluster: &Cluster, report: &RemoteReport) -> BTree
         (report.topics.iter()).flat_map(|(name, it)| it.reported.keys().map(|index| (name.clone(), *index)));
     let specs: Vec<_> = partitions.map(|it| (it, OffsetSpec::Latest)).collect();
     let ends = cluster
-        .offsets_by_partition_with(&specs, IfDeleted::Skip)
+        .offsets_by_partition(&specs, IfDeleted::Skip)
         .await
         .unwrap_or_default();
     let counts = ends.into_iter().filter_map(|(partition, end)| {

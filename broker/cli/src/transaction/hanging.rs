@@ -83,7 +83,7 @@ pub(super) async fn find(
     partitions: &[TopicPartition],
     if_deleted: IfDeleted,
 ) -> Result<Vec<OpenTransaction>, ToolError> {
-    let mut open = cluster.open_transactions_with(partitions, if_deleted).await?;
+    let mut open = cluster.open_transactions(partitions, if_deleted).await?;
     if open.is_empty() {
         return Ok(open);
     }
@@ -97,9 +97,7 @@ pub(super) async fn find(
         bail!("transaction coordinators moved during the check: retry");
     }
     let suspects: BTreeSet<_> = open.iter().map(|it| it.partition.clone()).collect();
-    let still = cluster
-        .open_transactions_with(&Vec::from_iter(suspects), if_deleted)
-        .await?;
+    let still = cluster.open_transactions(&Vec::from_iter(suspects), if_deleted).await?;
     open.retain(|it| still.contains(it));
     Ok(open)
 }

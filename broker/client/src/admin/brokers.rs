@@ -51,19 +51,10 @@ impl Cluster {
 
     /// Starts reassigning partitions to these replicas, the preferred leader first. Does not wait for completion.
     pub async fn reassign(&self, targets: &[(TopicPartition, Vec<i32>)]) -> Result<(), ClientError> {
-        self.reassign_with(targets, None).await
+        self.start_reassignment(targets, None, IfDeleted::Fail).await
     }
 
-    /// Like [`Cluster::reassign`], but also changes the partitions' tie-breakers.
-    pub async fn reassign_with(
-        &self,
-        targets: &[(TopicPartition, Vec<i32>)],
-        change: Option<TieBreakerChange>,
-    ) -> Result<(), ClientError> {
-        self.start_reassignment(targets, change, IfDeleted::Fail).await
-    }
-
-    /// Like [`Cluster::reassign_with`], but can skip deleted topics.
+    /// Like [`Cluster::reassign`], but can change the partitions' tie-breakers and skip deleted topics.
     pub async fn start_reassignment(
         &self,
         targets: &[(TopicPartition, Vec<i32>)],

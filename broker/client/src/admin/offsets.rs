@@ -70,14 +70,6 @@ impl Cluster {
     pub async fn offsets_by_partition(
         &self,
         queries: &[(TopicPartition, OffsetSpec)],
-    ) -> Result<BTreeMap<TopicPartition, Result<Option<i64>, ClientError>>, ClientError> {
-        self.offsets_by_partition_with(queries, IfDeleted::Fail).await
-    }
-
-    /// Like [`Cluster::offsets_by_partition`], but can omit deleted topics.
-    pub async fn offsets_by_partition_with(
-        &self,
-        queries: &[(TopicPartition, OffsetSpec)],
         if_deleted: IfDeleted,
     ) -> Result<BTreeMap<TopicPartition, Result<Option<i64>, ClientError>>, ClientError> {
         let mut found: BTreeMap<TopicPartition, Result<Option<i64>, ClientError>> = BTreeMap::new();

@@ -14,7 +14,6 @@ pub const TABLES_TAG: i32 = 10_020;
 
 /// A problem of the tables on one broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TableProblem {
     /// The partition that cannot be loaded; `None` if the tables' shared memory budget is exhausted.
     pub partition: Option<TopicPartition>,

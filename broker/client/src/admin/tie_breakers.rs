@@ -27,7 +27,6 @@ const NO_NODE: i32 = -1;
 ///
 /// Encoded as the broker (i32, −1 for none), the three flags (a byte each), and the listed replicas (i32 each).
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TieBreakerState {
     /// The broker that hosts the tie-breaker; during a reassignment, the target broker.
     pub broker: Option<i32>,
@@ -75,7 +74,6 @@ impl TieBreakerState {
 
 /// How a reassignment changes tie-breakers. It also applies to partitions whose regular replicas are unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum TieBreakerChange {
     /// Adds a tie-breaker to every partition, or fails. Encoded as an empty value.
     Add,

@@ -118,12 +118,7 @@ impl Cluster {
     }
 
     /// Returns the open transactions of these partitions, sorted by partition and offset.
-    pub async fn open_transactions(&self, partitions: &[TopicPartition]) -> Result<Vec<OpenTransaction>, ClientError> {
-        self.open_transactions_with(partitions, IfDeleted::Fail).await
-    }
-
-    /// Like [`Cluster::open_transactions`], but can omit deleted topics.
-    pub async fn open_transactions_with(
+    pub async fn open_transactions(
         &self,
         partitions: &[TopicPartition],
         if_deleted: IfDeleted,

@@ -33,22 +33,27 @@ async fn a_deleted_topic_is_skipped_only_on_request_and_other_errors_remain() {
         [(DELETED_TOPIC, 0), (TOPIC, 0), (TOPIC, 1), (TOPIC, 2)].map(|(name, index)| (name.to_owned(), index));
     let queries = partitions.clone().map(|it| (it, OffsetSpec::Latest));
 
-    let found = cluster
-        .offsets_by_partition_with(&queries, IfDeleted::Skip)
-        .await
-        .unwrap();
+    let found = cluster.offsets_by_partition(&queries, IfDeleted::Skip).await.unwrap();
     let found: Vec<_> = found.into_values().map(|it| it.map_err(|error| error.code())).collect();
     assert_eq!(found, [Ok(Some(7)), Err(Some(ErrorCode(STORAGE_ERROR)))]);
     assert_eq!(
-        cluster.offsets_by_partition(&queries).await.unwrap_err().code(),
+        cluster
+            .offsets_by_partition(&queries, IfDeleted::Fail)
+            .await
+            .unwrap_err()
+            .code(),
         Some(UNKNOWN)
     );
 
     let deleted = &partitions[..1];
-    let open = cluster.open_transactions_with(deleted, IfDeleted::Skip).await;
+    let open = cluster.open_transactions(deleted, IfDeleted::Skip).await;
     assert!(open.unwrap().is_empty());
     assert_eq!(
-        cluster.open_transactions(deleted).await.unwrap_err().code(),
+        cluster
+            .open_transactions(deleted, IfDeleted::Fail)
+            .await
+            .unwrap_err()
+            .code(),
         Some(UNKNOWN)
     );
 }

@@ -17,7 +17,7 @@ use storage::compression::Codec;
 use storage::record_batch::BatchBuilder;
 use weir_metadata::fault::{FaultKind, PartitionFault};
 
-use super::admin::{OffsetSpec, Resource, ResourceKind};
+use super::admin::{IfDeleted, OffsetSpec, Resource, ResourceKind};
 use super::consume::{Consumer, FetchOptions, Position};
 use super::{ClientError, Cluster, ErrorCode, Options, topic_name};
 use fake_broker::{FakeBroker, RequestKind, ResponseKind};
@@ -312,7 +312,7 @@ async fn offset_lookup_returns_per_partition_errors() {
     let cluster = cluster_with(&broker, LONG_TIMEOUT).await;
     let queries: Vec<_> = (0..2).map(|it| ((TOPIC.to_owned(), it), OffsetSpec::Latest)).collect();
     let begin = Instant::now();
-    let found = cluster.offsets_by_partition(&queries).await.unwrap();
+    let found = cluster.offsets_by_partition(&queries, IfDeleted::Fail).await.unwrap();
     assert!(begin.elapsed() < LONG_TIMEOUT / 2);
     assert!(matches!(found[&queries[0].0], Ok(Some(7))));
     let error = found[&queries[1].0].as_ref().unwrap_err();

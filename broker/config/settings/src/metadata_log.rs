@@ -8,7 +8,6 @@ use super::{PartitionSettings, Settings, metadata_partition};
 
 /// When the metadata is snapshotted, and how much of the log before a snapshot is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SnapshotSettings {
     /// `metadata.log.max.record.bytes.between.snapshots`.
     pub max_bytes_between: u64,

@@ -11,7 +11,6 @@ const USE_TOTAL_RETENTION: i64 = -2;
 
 /// The tiering settings of a partition, with every default resolved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RemoteRules {
     /// `remote.storage.enable`.
     pub is_enabled: bool,

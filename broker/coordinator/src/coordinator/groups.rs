@@ -66,14 +66,9 @@ impl Coordinator {
     }
 
     /// Evaluates a regex lookup outside the lock and passes the result to the shard. May be slow: do not call on an I/O
-    /// thread.
-    pub fn look_up(&self, lookup: Lookup) {
-        self.look_up_visible(lookup, |_| true);
-    }
-
-    /// Like [`Coordinator::look_up`], but only topics that pass `is_visible` can match.
-    pub fn look_up_visible(&self, lookup: Lookup, is_visible: impl Fn(&str) -> bool) {
-        let result = lookup.run_on_visible(is_visible);
+    /// thread. Only topics that pass `is_visible` can match.
+    pub fn look_up(&self, lookup: Lookup, is_visible: impl Fn(&str) -> bool) {
+        let result = lookup.run(is_visible);
         self.update_shard(|shard, now| shard.apply_lookup(result, now));
     }
 }

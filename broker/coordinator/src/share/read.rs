@@ -98,7 +98,7 @@ pub(super) fn fetch(
 
 /// Whether [`find`] or [`bytes_from`] may block on the disk, and so must not run on an I/O thread.
 pub fn may_wait(partition: &Partition, from: i64, isolation: Isolation) -> bool {
-    partition.fetch_may_wait(from) || isolation == Isolation::Committed && partition.reader().aborted_may_wait(from)
+    partition.fetch_may_wait(from, 0) || isolation == Isolation::Committed && partition.reader().aborted_may_wait(from)
 }
 
 /// Estimates the bytes visible from an offset; `u64::MAX` if they span several segments.

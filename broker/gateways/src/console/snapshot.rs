@@ -52,10 +52,7 @@ pub(super) async fn offsets(
     spec: OffsetSpec,
 ) -> Result<Offsets, ClientError> {
     let params: Vec<_> = partitions.into_iter().map(|it| (it, spec)).collect();
-    let found = client
-        .offsets_by_partition_with(&params, IfDeleted::Skip)
-        .await?
-        .into_iter();
+    let found = client.offsets_by_partition(&params, IfDeleted::Skip).await?.into_iter();
     Ok(found.filter_map(|(it, offset)| Some((it, offset.ok()??))).collect())
 }
 

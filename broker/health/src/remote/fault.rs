@@ -18,7 +18,6 @@ pub struct RemoteFault {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum FaultKind {
     /// Requests to the store fail.
     StoreUnavailable,

@@ -10,7 +10,7 @@ use security::acl::ResourceType;
 use weir_network::connection::{Outcome, Request};
 
 use super::{Context, cluster_view, reply};
-use crate::controller::describe::describe_some_topic_partitions;
+use crate::controller::describe::describe_topic_partitions;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: DescribeTopicPartitionsRequest = or_close!(request.decode());
@@ -30,7 +30,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         error.is_none()
     };
     let mut response = cluster_view::with_cluster_view(context, &request, |view| {
-        describe_some_topic_partitions(view, &body, limit, is_visible)
+        describe_topic_partitions(view, &body, limit, is_visible)
     });
     for topic in &mut response.topics {
         if let Some(name) = topic

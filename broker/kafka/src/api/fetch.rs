@@ -354,7 +354,7 @@ impl Fetch {
                 .here()
                 .is_some_and(|partition| {
                     let from = requested.fetch_offset;
-                    let may_wait = partition.fetch_may_wait_for(from, requested.max_bytes.max(0) as u64)
+                    let may_wait = partition.fetch_may_wait(from, requested.max_bytes.max(0) as u64)
                         || self.isolation == Isolation::Committed && partition.reader().aborted_may_wait(from);
                     may_wait && from >= partition.first_local_read()
                 })

@@ -82,13 +82,8 @@ pub(super) fn alter(context: &Arc<Context>, request: Request) -> Outcome {
 }
 
 impl Context {
-    /// Asks the controller to create this user with both SCRAM mechanisms, unless the cluster has users. On success, at
-    /// least one user exists.
-    pub async fn add_first_user(self: &Arc<Self>, user: &str, password: &str) -> Result<(), ApiError> {
-        self.add_first_users(&[(user, password)]).await
-    }
-
-    /// Like [`Self::add_first_user`], for several users, which are created atomically.
+    /// Asks the controller to create these users atomically, with both SCRAM mechanisms, unless the cluster has users. On success,
+    /// at least one user exists.
     pub async fn add_first_users(self: &Arc<Self>, users: &[(&str, &str)]) -> Result<(), ApiError> {
         let credentials = users
             .iter()

@@ -17,7 +17,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::admin::{ConfigChange, OffsetSpec, OpenTransaction, Resource};
+use client::admin::{ConfigChange, IfDeleted, OffsetSpec, OpenTransaction, Resource};
 use client::{Cluster, ErrorCode};
 use kafka_protocol::messages::MetadataResponse;
 use node::metadata::image::{Overrides, ResourceType};
@@ -239,7 +239,7 @@ impl Copier {
         if queries.is_empty() {
             return;
         }
-        let starts = source.offsets_by_partition(&queries).await;
+        let starts = source.offsets_by_partition(&queries, IfDeleted::Fail).await;
         for (at, _) in &queries {
             let key = (at.0.as_str().into(), at.1);
             let found = match starts.as_ref().map(|starts| starts.get(at)) {
@@ -272,7 +272,10 @@ impl Copier {
         if !self.mirrors.borrow().get(key).is_some_and(is_ambiguous) {
             return Ok(Vec::new());
         }
-        match source.open_transactions(&[(key.0.to_string(), key.1)]).await {
+        match source
+            .open_transactions(&[(key.0.to_string(), key.1)], IfDeleted::Fail)
+            .await
+        {
             Err(error) if error.may_pass() => Err(error.to_string()),
             result => Ok(result.unwrap_or_default()),
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use client::admin::{OffsetSpec, Resource, TopicPartition};
+use client::admin::{IfDeleted, OffsetSpec, Resource, TopicPartition};
 use client::{ClientError, Cluster, Effect, ErrorCode};
 use futures_util::{StreamExt, stream};
 use kafka_protocol::messages::MetadataResponse;
@@ -227,7 +227,7 @@ pub(super) async fn end_offsets(
     let queries: Vec<_> = mirrored.iter().map(|at| (at.clone(), OffsetSpec::Latest)).collect();
     let ends_of = async |cluster: &Cluster| {
         let offsets = cluster
-            .offsets_by_partition(&queries)
+            .offsets_by_partition(&queries, IfDeleted::Fail)
             .await
             .map_err(|it| it.to_string())?;
         let known = offsets.into_iter().filter_map(|(at, end)| Some((at, end.ok()??)));

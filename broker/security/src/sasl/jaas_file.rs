@@ -17,7 +17,6 @@ pub struct JaasError(String);
 
 /// One login module with its options.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LoginModule {
     /// The module's Java class name.
     pub class: String,

@@ -13,7 +13,6 @@ const TOPIC_DEFAULTS: &str = "topic-defaults";
 
 /// The node settings that the controller needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Declaration {
     /// `process.roles`.
     pub roles: Roles,

@@ -11,7 +11,6 @@ use crate::image::Image;
 
 /// A broker's disk usage report.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct DiskUsage {
     /// The size of the filesystems that can take new replicas; 0 if there is none.
     pub total: u64,

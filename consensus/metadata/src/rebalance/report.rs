@@ -21,7 +21,6 @@ const IMBALANCE_WARNING_BYTES: u64 = 1 << 30;
 /// The level of detail of a [`Report`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Query {
     /// Only the job's status, without planning.
     Status,
@@ -34,7 +33,6 @@ pub enum Query {
 /// An operator's rebalancing command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Command {
     /// Starts a job, or adopts the running one.
     Start {
@@ -47,7 +45,6 @@ pub enum Command {
 
 /// The state of rebalancing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Report {
     /// The running rebalance, or else the last one.
     pub job: Option<Job>,
@@ -63,7 +60,6 @@ pub struct Report {
 
 /// The result of a dry run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Preview {
     /// The brokers, ordered by id.
     pub brokers: Vec<BrokerChange>,
@@ -85,7 +81,6 @@ pub struct Preview {
 
 /// A broker before and after a rebalance.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct BrokerChange {
     pub id: i32,
     pub rack: Option<String>,
@@ -99,7 +94,6 @@ pub struct BrokerChange {
 
 /// A broker's load, including tie-breakers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Share {
     pub replicas: u64,
     /// The number of partitions that the broker leads.
@@ -110,7 +104,6 @@ pub struct Share {
 
 /// A partition's replicas before and after, the preferred leader first and a tie-breaker last.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct PreviewMove {
     pub topic: String,
     pub partition: i32,

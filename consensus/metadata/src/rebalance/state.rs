@@ -14,7 +14,6 @@ const KEY: &str = "job";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Job {
     /// The metadata offset at which the job started.
     pub id: i64,
@@ -36,7 +35,6 @@ pub struct Job {
 /// Whether a rebalance is running, or how it ended.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum JobState {
     /// Moving replicas or leaders, or waiting for a broker.
     #[default]
@@ -51,7 +49,6 @@ pub enum JobState {
 
 /// A number of replicas, and their size.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Amount {
     pub replicas: u64,
     pub bytes: u64,

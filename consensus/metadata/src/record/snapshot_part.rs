@@ -30,7 +30,6 @@ const TAG_FOOTER: u32 = 10_002;
 
 /// One record of a snapshot.
 #[derive(Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum SnapshotPart {
     /// Marks the offset at which the snapshot is taken.
     Header,

@@ -27,7 +27,6 @@ const VERSION: u8 = 1;
 
 /// Why a snapshot cannot be written or read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum SnapshotError {
     /// The payload ends inside a field.
     #[error("the snapshot is truncated")]

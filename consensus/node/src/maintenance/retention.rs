@@ -136,7 +136,7 @@ impl Retention {
                 // At time 0 nothing has expired, so only `retention.bytes` applies.
                 None => 0,
             });
-            let base = replica.expired_locally_before(now_ms, local)?;
+            let base = replica.expired_before(now_ms, local)?;
             if let Some((base, local)) = base.zip(local) {
                 assert!(
                     base <= local.uploaded_end.max(replica.reader().start_offset()),

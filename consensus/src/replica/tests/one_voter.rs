@@ -180,7 +180,11 @@ fn sole_voter_appends_and_recovers() {
 
 /// Runs the first `steps` steps of a segment deletion. The log must survive a crash after any of them.
 fn remove_expired(node: &mut Node, steps: usize) {
-    let Some(base) = node.replica.expired_before(NOW).expect("the replica is in service") else {
+    let Some(base) = node
+        .replica
+        .expired_before(NOW, None)
+        .expect("the replica is in service")
+    else {
         return;
     };
     if steps == 0 {
@@ -453,7 +457,7 @@ fn fully_compacted(disk: &SimulatedDisk) -> Node {
     node.flush();
     let rolled = node
         .replica
-        .expired_before(i64::MAX)
+        .expired_before(i64::MAX, None)
         .expect("the replica is in service");
     assert_eq!((rolled, clean(&mut node, usize::MAX)), (Some(12), Some(())));
     node

@@ -56,15 +56,7 @@ impl Table {
         Ok(decided.pop().expect("each write has an outcome"))
     }
 
-    /// Like [`Table::decide`] for independent writes, batched in order. After an error, some may have been written.
-    pub async fn decide_many(self: &Arc<Self>, writes: Vec<Write>) -> Result<Vec<Decided>> {
-        writes.iter().try_for_each(|write| self.check_size(write))?;
-        let mut decided = Vec::with_capacity(writes.len());
-        self.submit_each(writes, &[], &mut decided).await?;
-        Ok(decided)
-    }
-
-    /// Like [`Table::decide_many`], with optional ids and without the size check. Adds the outcomes to `decided`,
+    /// Decides independent writes, batched in order, without checking their size. Adds the outcomes to `decided`,
     /// which must be empty. After an error it has those of the leading writes.
     pub(crate) async fn submit_each(
         self: &Arc<Self>,

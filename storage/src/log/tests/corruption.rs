@@ -52,7 +52,7 @@ fn plan(scenario: &Scenario, damage: Option<&Corruption>) -> repair::RepairPlan 
         .get(&GROUP)
         .cloned()
         .unwrap_or_default();
-    repair::plan(&files, &group, damage)
+    repair::plan(&files, &group, damage, &Default::default())
         .unwrap()
         .expect("the log is corrupt")
 }
@@ -321,7 +321,9 @@ fn repair_does_not_reuse_offsets_of_missing_files() {
         let damage = scenario.restart().damage.unwrap();
         let files = files(&scenario.disk);
         let group = scenario.journal.group(GROUP).unwrap();
-        let plan = repair::plan(&files, &group, Some(&damage)).unwrap().unwrap();
+        let plan = repair::plan(&files, &group, Some(&damage), &Default::default())
+            .unwrap()
+            .unwrap();
         assert_eq!(
             (plan.from.offset, plan.end.offset, plan.is_end_certain),
             (if is_all { 0 } else { 3 }, 6, false)
@@ -420,7 +422,10 @@ fn repair_does_not_reuse_unsynced_offsets() {
 fn intact_partition_needs_no_repair() {
     let scenario = Scenario::with_two_segments(LogConfig::default());
     let group = scenario.journal.group(GROUP).unwrap();
-    assert_eq!(repair::plan(&files(&scenario.disk), &group, None).unwrap(), None);
+    assert_eq!(
+        repair::plan(&files(&scenario.disk), &group, None, &Default::default()).unwrap(),
+        None
+    );
 }
 
 /// Scrubs the log in steps, and returns the bytes verified and the final result.
@@ -575,7 +580,10 @@ fn quarantine_ends_when_missing_segment_is_restored() {
     // Both verify and repair find the log intact.
     let group = scenario.journal.group(GROUP).unwrap();
     assert_eq!(journaled(&scenario, StopKind::Killed).damage, None);
-    assert_eq!(repair::plan(&files(&scenario.disk), &group, None).unwrap(), None);
+    assert_eq!(
+        repair::plan(&files(&scenario.disk), &group, None, &Default::default()).unwrap(),
+        None
+    );
     let again = open(&scenario.disk, &scenario.config, scenario.now_ms)
         .unwrap()
         .recovered;

@@ -406,7 +406,7 @@ impl Scenario {
 
     /// Returns whether any segment was removed.
     pub(super) fn run_retention(&mut self) -> Result<bool, NeedsRestart> {
-        let Ok(Some(base)) = self.log.expired_before(self.now_ms) else {
+        let Ok(Some(base)) = self.log.expired_before(self.now_ms, None) else {
             return Ok(false);
         };
         self.flush()?;

@@ -54,7 +54,7 @@ impl Protocol for Consumer {
             lookup = shard.take_lookup(GROUP, now);
         });
         if let Some(lookup) = lookup {
-            coordinator.look_up(lookup);
+            coordinator.look_up(lookup, |_| true);
         }
         answer
     }

@@ -159,8 +159,10 @@ impl Plan {
 }
 
 fn settings(random: &mut Random) -> RemoteSettings {
-    let mut settings = RemoteSettings::default();
-    settings.interval_ms = random.between(20, 300);
+    let mut settings = RemoteSettings {
+        interval_ms: random.between(20, 300),
+        ..RemoteSettings::default()
+    };
     settings.max_uploads = random.between(1, 6) as usize;
     settings.max_rounds = random.between(1, 3) as usize;
     settings.reader.cache_bytes = [1_000, 8_000, 100_000][random.below(3) as usize];

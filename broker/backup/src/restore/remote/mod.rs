@@ -39,7 +39,6 @@ const STATE_LOST_NOTE: &str =
 
 /// Why a restore from the remote store failed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum RemoteRestoreError {
     /// An error common to all restores.
     #[error(transparent)]
@@ -97,7 +96,6 @@ pub struct RemoteOptions {
 
 /// The result of a restore from the remote store, or of a dry run.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct RestoredFromRemote {
     /// `backups` names the saved state, and `bytes` is the downloaded size.
     #[serde(flatten)]
@@ -114,7 +112,6 @@ pub struct RestoredFromRemote {
 
 /// The end offsets of a restored tiered topic.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct TopicEnd {
     pub topic: String,
     /// The topic's size in the remote store.
@@ -130,20 +127,6 @@ pub struct TopicEnd {
 /// Builds a data directory and takes over the store. Uses only `topics` and `accepts_loss` from `restore.wanted`. On
 /// error, the directory is left unchanged.
 pub async fn restore_from_remote(
-    bucket: &Bucket,
-    keys: Option<&dyn Keys>,
-    restore: Restore<'_>,
-    dry_run: bool,
-) -> Result<RestoredFromRemote, RemoteRestoreError> {
-    let options = RemoteOptions {
-        dry_run,
-        ..RemoteOptions::default()
-    };
-    restore_from_remote_with(bucket, keys, restore, options).await
-}
-
-/// Like [`restore_from_remote`], with all options.
-pub async fn restore_from_remote_with(
     bucket: &Bucket,
     keys: Option<&dyn Keys>,
     restore: Restore<'_>,

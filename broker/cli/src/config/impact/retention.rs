@@ -1,7 +1,7 @@
 //! Records that retention or compaction would delete after a config change.
 
 use client::Cluster;
-use client::admin::{OffsetSpec, Topic};
+use client::admin::{IfDeleted, OffsetSpec, Topic};
 use files::Settings;
 
 use super::{has_value, limit_setting, lowered_limit, tiers};
@@ -100,7 +100,7 @@ async fn record_count_before(cluster: &Cluster, topic: &Topic, until: OffsetSpec
     // No retries: an offline partition must not delay the change that frees its disk.
     let offsets = async |spec| -> Result<Vec<Option<i64>>, ToolError> {
         let specs = offset_queries(&partitions_of(topic), spec);
-        let found = cluster.offsets_by_partition(&specs).await?;
+        let found = cluster.offsets_by_partition(&specs, IfDeleted::Fail).await?;
         Ok(found.into_values().collect::<Result<_, _>>()?)
     };
     let (starts, limits) = (offsets(OffsetSpec::Earliest).await?, offsets(until).await?);

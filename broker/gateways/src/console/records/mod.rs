@@ -9,7 +9,7 @@ mod partition_reader;
 
 use std::time::{Duration, Instant};
 
-use client::admin::OffsetSpec;
+use client::admin::{IfDeleted, OffsetSpec};
 use serde_json::{Value, json};
 use weir_config::view::source_in_view_log;
 use weir_network::authorization::{Operation, ResourceType};
@@ -62,7 +62,7 @@ pub(super) async fn read_page(request: &ConsoleRequest, params: &Params) -> Resu
     let mut at_time = Offsets::new();
     if let Some(time) = time.filter(|_| cursor.is_none()) {
         let params: Vec<_> = ends.keys().map(|it| (it.clone(), OffsetSpec::Time(time))).collect();
-        for (partition, offset) in request.client.offsets_by_partition(&params).await? {
+        for (partition, offset) in request.client.offsets_by_partition(&params, IfDeleted::Fail).await? {
             match offset {
                 Ok(offset) => at_time.extend(offset.map(|offset| (partition, offset))),
                 // Reports the partition as missing, rather than as having no records after that time.

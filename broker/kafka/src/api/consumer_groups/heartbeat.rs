@@ -103,7 +103,7 @@ async fn resolve_regexes(
     let shared = Arc::clone(&context);
     let is_visible = move |topic: &str| shared.authorizer_for(&connection, api).allows_topic(topic);
     // The task fails only during shutdown.
-    let _ = tokio::task::spawn_blocking(move || coordinator.look_up_visible(lookup, is_visible)).await;
+    let _ = tokio::task::spawn_blocking(move || coordinator.look_up(lookup, is_visible)).await;
 }
 
 #[cfg(test)]

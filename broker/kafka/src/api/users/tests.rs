@@ -98,7 +98,7 @@ async fn setting_and_deleting_a_password_take_effect_immediately() {
 async fn first_user_is_created_only_if_none_exists() {
     let node = TestNode::start(&[]);
     for (user, password) in [("admin", "first"), ("admin", "second"), ("other", "third")] {
-        node.context.add_first_user(user, password).await.unwrap();
+        node.context.add_first_users(&[(user, password)]).await.unwrap();
     }
     assert_eq!(
         described(&node, &[]).await,
@@ -123,7 +123,7 @@ async fn the_initial_users_are_created_together_and_once() {
 #[tokio::test]
 async fn last_user_cannot_be_deleted_while_admin_user_is_configured() {
     let node = TestNode::start(&[("weir.admin.user", "admin")]);
-    node.context.add_first_user("admin", "first").await.unwrap();
+    node.context.add_first_users(&[("admin", "first")]).await.unwrap();
     assert_eq!(alter(&node, &[("admin", 1)], &[]).await, [44]);
     assert_eq!(alter(&node, &[], &[set("other", 1, 4096)]).await, [0]);
     assert_eq!(alter(&node, &[("admin", 1)], &[]).await, [0]);
@@ -134,7 +134,7 @@ async fn last_user_cannot_be_deleted_while_admin_user_is_configured() {
 #[tokio::test]
 async fn rejects_password_of_a_disabled_mechanism() {
     let node = TestNode::start(&[]);
-    node.context.add_first_user("a", "old").await.unwrap();
+    node.context.add_first_users(&[("a", "old")]).await.unwrap();
     assert_eq!(
         alter(&node, &[], &[credential_of("a", "new", Hash::Sha512, 4096)]).await,
         [0]

@@ -26,14 +26,6 @@ use node::metadata::record::Record;
 /// kept, because all entries are decided on the same image.
 type Moves = BTreeMap<GroupId, Vec<Record>>;
 
-/// Decides on an AlterPartitionReassignments request, with tie-breakers enabled.
-pub fn alter_partition_reassignments(
-    image: &Image,
-    request: &AlterPartitionReassignmentsRequest,
-) -> Decision<AlterPartitionReassignmentsResponse> {
-    reassign_partitions(image, request, true)
-}
-
 /// Decides on an AlterPartitionReassignments request. `wants_tie_breakers` is `weir.tie.breakers.enable`.
 pub fn reassign_partitions(
     image: &Image,

@@ -34,7 +34,7 @@ use node::metadata::image::Image;
 pub use alter_client_quotas::alter_client_quotas;
 pub use alter_configs::{alter_configs, incremental_alter_configs};
 pub(crate) use alter_configs::{parse_resource_type, resource_response};
-pub use alter_partition_reassignments::{alter_partition_reassignments, reassign_partitions};
+pub use alter_partition_reassignments::reassign_partitions;
 pub use auto_create::{CreatedTopic, auto_create_topics};
 pub use create_partitions::create_partitions;
 pub(crate) use create_partitions::partitions_result;

@@ -17,16 +17,8 @@ use node::metadata::topic_name::{is_internal_topic, validate_topic_name};
 use security::acl::ResourceType;
 
 /// Builds the DescribeTopicPartitions response. `max_partitions` is `max.request.partition.size.limit`.
+/// Topics that fail `is_visible` appear in neither the response nor its cursor.
 pub fn describe_topic_partitions(
-    view: &View<'_>,
-    request: &DescribeTopicPartitionsRequest,
-    max_partitions: i32,
-) -> DescribeTopicPartitionsResponse {
-    describe_some_topic_partitions(view, request, max_partitions, |_| true)
-}
-
-/// Like [`describe_topic_partitions`], but topics that fail `is_visible` appear in neither the response nor its cursor.
-pub fn describe_some_topic_partitions(
     view: &View<'_>,
     request: &DescribeTopicPartitionsRequest,
     max_partitions: i32,

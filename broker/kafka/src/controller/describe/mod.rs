@@ -30,7 +30,7 @@ use security::acl::ResourceType;
 pub use client_quotas::describe_client_quotas;
 pub use config_resources::{BROKER_LOGGER, list_config_resources};
 pub use describe_cluster::describe_cluster;
-pub use describe_topic_partitions::{describe_some_topic_partitions, describe_topic_partitions};
+pub use describe_topic_partitions::describe_topic_partitions;
 pub use elect_leaders::{Election, Elections, elect_leaders};
 pub use metadata::{metadata, topics_to_create};
 pub use partition_reassignments::list_partition_reassignments;

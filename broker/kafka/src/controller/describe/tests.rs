@@ -133,7 +133,7 @@ fn every_version_can_be_encoded() {
             response.encode(&mut bytes::BytesMut::new(), version).unwrap();
         }
     }
-    let response = describe_topic_partitions(&view(&cluster), &DescribeTopicPartitionsRequest::default(), 2);
+    let response = describe_topic_partitions(&view(&cluster), &DescribeTopicPartitionsRequest::default(), 2, |_| true);
     response.encode(&mut bytes::BytesMut::new(), 0).unwrap();
 }
 
@@ -235,7 +235,7 @@ fn current_leaders_override_recorded_leaders() {
     );
     assert_eq!(partitions[0].leader_epoch, 0);
     let request = DescribeTopicPartitionsRequest::default();
-    let topics = describe_topic_partitions(&view, &request, 2000).topics;
+    let topics = describe_topic_partitions(&view, &request, 2000, |_| true).topics;
     assert_eq!(
         (
             topics[1].partitions[1].leader_id.0,
@@ -305,7 +305,7 @@ fn hides_partitions_being_created_or_deleted() {
     );
 
     let listed = |names: &[&str]| {
-        let response = describe_topic_partitions(&view, &partitions_request(names, 9, None), 9);
+        let response = describe_topic_partitions(&view, &partitions_request(names, 9, None), 9, |_| true);
         let topics = response.topics.iter();
         let listed = topics.map(|it| {
             (
@@ -457,7 +457,7 @@ fn a_cursor_walks_all_partitions_once() {
         let mut cursor: Option<(String, i32)> = None;
         for _ in 0..10 {
             let at = cursor.as_ref().map(|(topic, index)| (topic.as_str(), *index));
-            let response = describe_topic_partitions(&view(&cluster), &partitions_request(&[], limit, at), 5);
+            let response = describe_topic_partitions(&view(&cluster), &partitions_request(&[], limit, at), 5, |_| true);
             let answered: usize = response.topics.iter().map(|topic| topic.partitions.len()).sum();
             assert!(answered <= limit.min(5) as usize);
             for topic in &response.topics {
@@ -500,6 +500,7 @@ fn requested_topics_are_sorted_and_carry_their_errors() {
         &view(&cluster),
         &partitions_request(&["b", "x y", "a", "n"], 0, None),
         0,
+        |_| true,
     );
     // A limit below 1 is treated as 1.
     let codes: Vec<(&str, i16)> = response
@@ -513,6 +514,7 @@ fn requested_topics_are_sorted_and_carry_their_errors() {
         &view(&cluster),
         &partitions_request(&["b", "x y", "a", "n"], 9, None),
         9,
+        |_| true,
     );
     let codes: Vec<(&str, i16)> = response
         .topics
@@ -532,7 +534,7 @@ fn requested_topics_are_sorted_and_carry_their_errors() {
 fn rejects_invalid_cursor() {
     let cluster = cluster();
     let codes = |request| -> Vec<i16> {
-        describe_topic_partitions(&view(&cluster), &request, 9)
+        describe_topic_partitions(&view(&cluster), &request, 9, |_| true)
             .topics
             .iter()
             .map(|topic| topic.error_code)
@@ -543,6 +545,6 @@ fn rejects_invalid_cursor() {
     assert_eq!(codes(partitions_request(&["a", "b"], 9, Some(("b", 0)))), [0]);
     // A cursor past the last partition returns an empty, final page.
     let request = partitions_request(&["b"], 9, Some(("b", i32::MAX)));
-    let response = describe_topic_partitions(&view(&cluster), &request, 9);
+    let response = describe_topic_partitions(&view(&cluster), &request, 9, |_| true);
     assert_eq!((response.topics[0].partitions.len(), response.next_cursor), (0, None));
 }

@@ -11,7 +11,6 @@ use crate::transport::KnownLeader;
 
 /// The partitions affected if one node stops now.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
 pub struct StopImpact {
     /// Partitions of three or more replicas that would reject `acks=all` because of `min.insync.replicas`.
     pub below_min_isr: Vec<PartitionName>,

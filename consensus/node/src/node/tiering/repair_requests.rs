@@ -33,7 +33,6 @@ impl Node {
             Request::Store(options) => return tiering.request_store_repair(self, *options),
             Request::Partition(topic, index, options) => (topic, *index, Some(*options)),
             Request::Pointer(topic, index) => (topic, *index, None),
-            _ => return Reply::Failed("this node does not know the request".to_owned()),
         };
         let partition = self.topics().partition(topic, index);
         let Some((epoch, partition)) = partition.and_then(|it| Some((it.established_epoch()?, it))) else {

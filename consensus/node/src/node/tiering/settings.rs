@@ -4,7 +4,6 @@ use tiered_storage::{ReaderSettings, Writer};
 
 /// How a node uses its remote store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RemoteSettings {
     /// `remote.log.manager.task.interval.ms`.
     pub interval_ms: u64,

@@ -14,7 +14,6 @@ const READ_FAILURE_TTL_MS: u64 = 60_000;
 
 /// A tiered partition on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RemoteStatus {
     /// The committed pointer; `None` until the first round has switched tiering on.
     pub pointer: Option<Pointer>,
@@ -36,7 +35,6 @@ pub struct RemoteStatus {
 
 /// The remote store as this node sees it.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct StoreStatus {
     /// Provides the request counters.
     pub bucket: Bucket,

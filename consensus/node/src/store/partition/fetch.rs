@@ -66,12 +66,7 @@ impl Partition {
     }
 
     /// Whether [`Partition::fetch`] may block on disk I/O, and so must not run on an event loop.
-    pub fn fetch_may_wait(&self, from: i64) -> bool {
-        self.fetch_may_wait_for(from, 0)
-    }
-
-    /// Like [`Partition::fetch_may_wait`], for a fetch of up to `max_bytes`.
-    pub fn fetch_may_wait_for(&self, from: i64, max_bytes: u64) -> bool {
+    pub fn fetch_may_wait(&self, from: i64, max_bytes: u64) -> bool {
         self.needs_verification(from) || self.reader.may_wait_for(from, max_bytes)
     }
 

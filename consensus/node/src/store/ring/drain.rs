@@ -149,7 +149,7 @@ impl Flusher {
         drop(state);
         for (batches, left) in due {
             dir.ring.counters.writebacks.fetch_add(1, Ordering::Relaxed);
-            dir.track_io(|| batches.start_writeback_leaving(left));
+            dir.track_io(|| batches.start_writeback(left));
         }
         (!is_delayed).then(|| self.begin_drain_due_by(now_ms))?
     }

@@ -72,7 +72,6 @@ impl RingSettings {
 
 /// The metrics of a directory's write-ahead ring.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct RingCounters {
     /// Frames with batches that were written.
     pub writes: AtomicU64,

@@ -451,7 +451,7 @@ fn repair_does_not_reuse_offsets_of_batches_in_the_ring() {
         disk.drop_cache();
         let ring = read_rings(&disk, DATA.as_ref(), |_| None).unwrap().remove(0);
         let files = storage::log::LogFiles::new(Arc::new(disk), PathBuf::from("/data/t-0"));
-        let plan = storage::log::repair::plan_with(&files, &state, None, &ring.contents.unwrap().batches[&group]);
+        let plan = storage::log::repair::plan(&files, &state, None, &ring.contents.unwrap().batches[&group]);
         plan.unwrap().unwrap().end.offset == 3
     });
 }

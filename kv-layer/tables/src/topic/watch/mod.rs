@@ -142,13 +142,8 @@ impl Watch {
         }
     }
 
-    /// Catches up with the leaders, so that the cursor's time can advance. Call it periodically.
-    pub async fn look_around(&mut self) {
-        _ = self.confirm().await;
-    }
-
-    /// As [`Watch::look_around`], but fails if a replica here is cut off from its leader: silence then does not mean that nothing
-    /// has changed, and the watcher should resume at another node.
+    /// Catches up with the leaders, so that the cursor's time can advance. Call it periodically. Fails if a replica here is cut off
+    /// from its leader: silence then does not mean that nothing has changed, and the watcher should resume at another node.
     pub async fn confirm(&mut self) -> Result<()> {
         let now_ms = self.now_ms();
         for watched in self.partitions.iter().filter(|watched| watched.table.is_replicated()) {

@@ -495,7 +495,7 @@ impl World {
         let (journal, _) = Journal::open(arc, &super::super::scenario::data_dir()).expect("a healthy disk");
         let group = journal.group(GROUP).unwrap_or_default();
         let files = files(&self.scenario.disk);
-        let plan = repair::plan(&files, &group, None)
+        let plan = repair::plan(&files, &group, None, &Default::default())
             .expect("readable")
             .expect("the log is corrupt");
         plan.apply(&files).expect("a healthy disk");
@@ -526,7 +526,7 @@ impl World {
         self.scenario.log.set_config(Arc::new(config));
         let before = reader.start_offset();
         self.scenario.flush().expect("a healthy disk");
-        if let Ok(Some(base)) = self.scenario.log.expired_before(self.scenario.now_ms) {
+        if let Ok(Some(base)) = self.scenario.log.expired_before(self.scenario.now_ms, None) {
             self.scenario.flush().expect("a healthy disk");
             let mark = self.scenario.log.reader().high_watermark().offset;
             assert!(self.scenario.log.remembers_producers(base, mark));

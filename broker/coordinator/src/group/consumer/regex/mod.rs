@@ -50,13 +50,8 @@ pub struct LookupResult {
 }
 
 impl Lookup {
-    /// Matches the regular expressions against all topic names.
-    pub fn run(self) -> LookupResult {
-        self.run_on_visible(|_| true)
-    }
-
-    /// Like [`Lookup::run`], but only topics that pass `is_visible` can match.
-    pub fn run_on_visible(self, is_visible: impl Fn(&str) -> bool) -> LookupResult {
+    /// Matches the regular expressions against the names of the topics that pass `is_visible`.
+    pub fn run(self, is_visible: impl Fn(&str) -> bool) -> LookupResult {
         let resolve = |regex: &Arc<str>| {
             let names = self.image.topics().map(|topic| &topic.name);
             let mut topics: Vec<Arc<str>> = match compile(regex) {

@@ -187,7 +187,7 @@ impl World {
 
     fn run_regex_lookup(&mut self) {
         if let Some(lookup) = self.lookups.pop() {
-            self.shard.apply_lookup(lookup.run(), self.now);
+            self.shard.apply_lookup(lookup.run(|_| true), self.now);
         }
     }
 

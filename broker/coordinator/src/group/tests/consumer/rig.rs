@@ -174,7 +174,9 @@ impl Rig {
     pub(super) fn run_regex_lookup(&mut self) -> bool {
         let Harness { shard, now, .. } = &mut self.harness;
         let lookup = shard.take_lookup(GROUP, *now);
-        let has_run = lookup.map(|lookup| shard.apply_lookup(lookup.run(), *now)).is_some();
+        let has_run = lookup
+            .map(|lookup| shard.apply_lookup(lookup.run(|_| true), *now))
+            .is_some();
         self.harness.run();
         has_run
     }

@@ -129,7 +129,7 @@ fn clients_see_two_replicas_with_the_leader_among_them() {
         let shown = &response.topics[0].partitions[0];
         assert_eq!((&shown.replica_nodes, &shown.isr_nodes), expected);
         assert!(shown.error_code == 0 && shown.unknown_tagged_fields.is_empty());
-        let response = describe_topic_partitions(&view, &DescribeTopicPartitionsRequest::default(), 10);
+        let response = describe_topic_partitions(&view, &DescribeTopicPartitionsRequest::default(), 10, |_| true);
         let shown = &response.topics[0].partitions[0];
         assert_eq!((&shown.replica_nodes, &shown.isr_nodes), expected);
     }

@@ -46,7 +46,7 @@ fn a_log_that_is_repaired_stays_in_its_directory() {
     let (files, journal) = (partition.reader().files(), &node.context.journal);
     files.disk.remove_file(&files.path(0, LOG)).unwrap();
     let state = journal.group(partition.id).unwrap();
-    let plan = repair::plan(files, &state, None).unwrap().unwrap();
+    let plan = repair::plan(files, &state, None, &Default::default()).unwrap().unwrap();
     let records: Vec<_> = plan.records.into_iter().map(|it| (partition.id, it)).collect();
     journal.append(&records).unwrap();
     assert_eq!(journal.home(partition.id).dir, node.log_dirs()[1].id);

@@ -135,7 +135,7 @@ fn log_of_topic_lost_from_metadata_keeps_records_and_releases_ring() {
         let mut groups = recovered.groups.iter();
         let (group, state) = groups.find(|(it, _)| it.topic_id == METADATA_TOPIC_ID).unwrap();
         let files = LogFiles::new(Arc::new(disk.clone()), files);
-        let plan = repair::plan(&files, state, None).unwrap().unwrap();
+        let plan = repair::plan(&files, state, None, &Default::default()).unwrap().unwrap();
         plan.apply(&files).unwrap();
         let records = plan.records.iter().map(|record| (*group, record.clone()));
         journal.append(&Vec::from_iter(records)).unwrap();
