@@ -584,7 +584,7 @@ mod tests {
             not_spread: Vec::new(),
             below_min_isr: Vec::new(),
             last_in_sync: Vec::new(),
-            interrupted: None,
+            interrupted: Vec::new(),
         };
         let status = |third_lives| Status {
             controller: Some(1),

@@ -72,9 +72,9 @@ pub struct NodeStatus {
     /// Partitions with two replicas whose other replica cannot take over yet.
     #[serde(default)]
     pub last_in_sync: Vec<String>,
-    /// Partitions that even a clean shutdown makes unavailable. Earlier releases omit this; use `not_spread` for them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub interrupted: Option<Vec<String>>,
+    /// Partitions that even a clean shutdown makes unavailable.
+    #[serde(default)]
+    pub interrupted: Vec<String>,
 }
 
 impl NodeStatus {
@@ -85,11 +85,6 @@ impl NodeStatus {
             .into_iter()
             .flatten();
         all.filter(|name| seen.insert(*name)).cloned().collect()
-    }
-
-    /// The partitions that become unavailable if this node stops, even when all replicas are in sync.
-    pub fn stop_exceptions(&self) -> &[String] {
-        self.interrupted.as_ref().unwrap_or(&self.not_spread)
     }
 }
 

@@ -35,7 +35,7 @@ fn opens_data_of_every_release_without_loss() {
 }
 
 #[test]
-fn old_data_keeps_feature_levels_until_upgrade() {
+fn old_data_gets_all_feature_levels_at_once() {
     let release = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/command/released/67af193");
     let weir = start_on_archive(&release, "stopped");
     let level = |name: &str| {
@@ -45,15 +45,12 @@ fn old_data_keeps_feature_levels_until_upgrade() {
             .find(|it| it["name"] == name)
             .map(|it| it["level"].clone())
     };
-    let planned = weir.json(&["cluster", "upgrade", "--dry-run"]);
-    assert_eq!(planned["features"].as_array().unwrap().last().unwrap()["to"], 2);
-    assert_eq!((level("transaction.version"), level("group.version")), (None, None));
-    weir.ok(&["cluster", "upgrade"], "");
     assert_eq!(
         (level("transaction.version"), level("group.version")),
         (Some(json!(2)), Some(json!(1)))
     );
     assert_eq!(level("streams.version"), Some(json!(1)));
+    assert_eq!(level("share.version"), Some(json!(2)));
     assert_eq!(
         weir.ok(&["cluster", "upgrade"], ""),
         "all feature levels are up to date\n"

@@ -155,6 +155,10 @@ fn cluster_of_every_release_is_upgraded_by_a_majority_and_has_all_features() {
         assert_eq!(offsets.map(|it| it["committed"].as_i64().unwrap()).sum::<i64>(), 100);
         assert!(retry_ok(&["kv", "get", "users", "ana"]).contains("Oslo"));
 
+        assert_eq!(
+            retry_ok(&["cluster", "upgrade", "--dry-run"]),
+            "all feature levels are up to date\n"
+        );
         retry_ok(&LIST_INDEX);
         retry_ok(&COLUMNS);
         retry_until(&["quota", "list"], |said| {

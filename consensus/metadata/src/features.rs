@@ -33,6 +33,8 @@ impl Feature {
 pub const GROUP_VERSION: &str = "group.version";
 /// The schemas of the metadata's records, by Kafka's numbers. Weir writes the same records at all its levels.
 pub const METADATA_VERSION: &str = "metadata.version";
+/// A cluster at this level of [`METADATA_VERSION`] (4.4-IV2) has had all features enabled.
+pub const FINALIZED_METADATA_VERSION: i16 = 33;
 /// From level 1 on there are share groups (KIP-932). Level 2 announces dead-letter topics (KIP-1191), which work at level 1 too.
 pub const SHARE_VERSION: &str = "share.version";
 /// From level 1 on groups may use the streams protocol (KIP-1071).

@@ -33,7 +33,7 @@ fn state_cell(node: &NodeStatus) -> Cell {
 }
 
 fn safe_to_stop_cell(node: &NodeStatus) -> Cell {
-    match (&node.stop_blockers()[..], node.stop_exceptions()) {
+    match (&node.stop_blockers()[..], &node.interrupted[..]) {
         ([], []) => Cell::good("yes"),
         ([], alone) => Cell::plain(format!("yes, except for {}", short_list(alone))),
         (needed, _) => Cell::bad(format!("no: {}", short_list(needed))),

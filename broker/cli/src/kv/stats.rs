@@ -82,14 +82,11 @@ impl Report for Stats {
 }
 
 impl Stats {
-    /// The keys whose latest record is not a row, by reason. Earlier releases report only the total.
+    /// The keys whose latest record is not a row, by reason.
     pub(crate) fn skipped(&self) -> BTreeMap<SkipReason, u64> {
         let mut counts = BTreeMap::new();
         for (reason, keys) in &self.skipped {
             *counts.entry(SkipReason::named(reason)).or_default() += keys;
-        }
-        if counts.is_empty() && self.invalid > 0 {
-            counts.insert(SkipReason::Unknown, self.invalid);
         }
         counts
     }

@@ -39,7 +39,7 @@ pub fn api_of(request: &StateRequest) -> (ApiKey, i16) {
         StateRequest::Write(_) => (ApiKey::WriteShareGroupState, DELIVERY_COMPLETE_COUNT_VERSION),
         StateRequest::Delete => (ApiKey::DeleteShareGroupState, 0),
         StateRequest::Summary => (ApiKey::ReadShareGroupStateSummary, DELIVERY_COMPLETE_COUNT_VERSION),
-        StateRequest::Strict(request) | StateRequest::Fenced(_, request) => api_of(request),
+        StateRequest::Strict(_, request) => api_of(request),
     }
 }
 
@@ -105,12 +105,12 @@ pub fn encode_request(frame: &mut BytesMut, key: &Key, request: &StateRequest) {
         }
         StateRequest::Delete => {}
         StateRequest::Summary => out.i32(UNSET),
-        StateRequest::Strict(_) | StateRequest::Fenced(..) => unreachable!("strict requests are not nested"),
+        StateRequest::Strict(..) => unreachable!("strict requests are not nested"),
     });
     let field = match request {
-        StateRequest::Strict(_) => Some(Bytes::new()),
-        StateRequest::Fenced(Fence::Order(order), _) => Some(order.encode()),
-        StateRequest::Fenced(Fence::EpochEnd(end), _) => Some(end.encode()),
+        StateRequest::Strict(None, _) => Some(Bytes::new()),
+        StateRequest::Strict(Some(Fence::Order(order)), _) => Some(order.encode()),
+        StateRequest::Strict(Some(Fence::EpochEnd(end)), _) => Some(end.encode()),
         _ => None,
     };
     let tag = field.map(|field| (STRICT_TAG.cast_signed(), field));

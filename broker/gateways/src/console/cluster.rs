@@ -96,6 +96,6 @@ fn node_json(request: &ConsoleRequest, snapshot: &Snapshot, node: &NodeStatus) -
         "replicas": node.replicas,
         "disk": space.map(|(total, free)| json!({ "total": total, "free": free })),
         "needed_by": named(&node.stop_blockers()),
-        "not_spread": named(node.stop_exceptions()),
+        "not_spread": named(&node.interrupted),
     })
 }

@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use super::{Refusal, RefusalKind, seeding};
 use crate::Decision;
-use crate::features::SUPPORTED;
+use crate::features::{FINALIZED_METADATA_VERSION, METADATA_VERSION, SUPPORTED};
 use crate::image::{Broker, Image};
 use crate::record::{BrokerEndpoint, Directory, Record};
 
@@ -21,8 +21,7 @@ pub struct Registration {
 }
 
 /// Registers and unfences a broker, and returns its broker epoch, which is the record's offset. An unchanged
-/// registration, as after an ordinary restart, writes nothing. A new cluster starts with every feature at its highest
-/// level.
+/// registration, as after an ordinary restart, writes nothing. The first registration also sets the feature levels.
 pub fn register_broker(image: &Image, registration: &Registration) -> Decision<i64> {
     register_with_dirs(image, registration, 0)
 }
@@ -132,9 +131,9 @@ pub fn note_founder(image: &Image, node_id: i32, directory: Uuid) -> Decision<()
     updated.iter().map(Broker::record).collect()
 }
 
-/// The feature level records for a new cluster. An existing cluster keeps its levels until they are upgraded.
+/// The records that raise every feature to its highest level, in a new cluster and in one whose upgrade was never finalized.
+/// They apply once, because `metadata.version` cannot be lowered again. So the levels that an operator lowers later stay.
 fn initial_features(image: &Image) -> impl Iterator<Item = Record> {
-    let is_new = image.features().next().is_none();
-    let unset = SUPPORTED.iter().filter(move |_| is_new);
-    unset.map(|feature| feature.at_max())
+    let is_due = image.feature_level(METADATA_VERSION) < FINALIZED_METADATA_VERSION;
+    SUPPORTED.iter().filter(move |_| is_due).map(|feature| feature.at_max())
 }

@@ -93,7 +93,6 @@ impl Tables {
             return Route::Here;
         };
         let partitions = touched_partitions(&image, known, keys);
-        // Earlier releases accept a forwarded Redis read only at the leader of its first key.
         let first = keys.and_then(|keys| partition_of(&image, known, keys.first()?).ok());
         let leader = leader_of(&self.node, known, first.unwrap_or(0));
         let own = self.node.meta().node_id;
@@ -267,13 +266,11 @@ fn choose_reader_node(
     if reads(&own) {
         return Route::Here;
     }
-    let mut candidates = leader
+    match leader
         .iter()
         .chain(replicas(topic, partitions[0]))
-        .filter(|node| reads(node));
-    // Earlier releases read only at a node that has the whole table.
-    let has_all = |node: &&i32| (0..topic.partitions.len() as i32).all(|it| is_assigned(topic, **node, it));
-    match candidates.clone().find(has_all).or_else(|| candidates.next()) {
+        .find(|node| reads(node))
+    {
         Some(node) => Route::Node(*node),
         // The local replicas are about to open, or can report why they failed.
         None if partitions.iter().all(|it| is_assigned(topic, own, *it)) => Route::Here,
@@ -336,8 +333,8 @@ mod tests {
         let cluster = topic(&[&[1, 2], &[2, 3]]);
         assert_eq!(chosen(&cluster, &[0], 1, &[]), Route::Here);
         assert_eq!(chosen(&cluster, &[0], 2, &[(2, 1)]), Route::Here);
-        assert_eq!(chosen(&cluster, &[0], 3, &[]), Route::Node(2));
-        assert_eq!(chosen(&cluster, &[0], 3, &[(2, 0)]), Route::Node(1));
+        assert_eq!(chosen(&cluster, &[0], 3, &[]), Route::Node(1));
+        assert_eq!(chosen(&cluster, &[0], 3, &[(1, 0)]), Route::Node(2));
         assert_eq!(chosen(&cluster, &[0], 3, &[(1, 0), (2, 0)]), Route::Nowhere);
     }
 }

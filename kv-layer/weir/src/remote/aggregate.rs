@@ -1,6 +1,6 @@
 //! Aggregates and samples, which the broker computes.
 
-use model::{AsStored, Column, Error, Find, Groups, JsonRow, KvRow, Measure, Result, Summary};
+use model::{AsStored, Column, Find, Groups, JsonRow, KvRow, Measure, Result, Summary};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -13,17 +13,6 @@ use super::search::{limit_param, query_params};
 struct SummaryResponse<'a> {
     #[serde(borrow)]
     groups: &'a RawValue,
-}
-
-/// Turns an unknown-parameter error into advice to upgrade the broker, because the client generated the parameter, not
-/// the user.
-pub(super) fn add_upgrade_hint(error: Error) -> Error {
-    match error {
-        Error::Invalid { reason, .. } if reason.starts_with("unknown parameter '") => Error::invalid(format!(
-            "the broker is older than this program: upgrade all nodes to use this ({reason})"
-        )),
-        error => error,
-    }
 }
 
 /// The query's `limit` and `after` parameters.

@@ -199,7 +199,6 @@ impl Pool {
             }
             error
         })?;
-        self.idempotency.detect_support(response.status(), response.headers());
         Ok((response, address))
     }
 

@@ -4,12 +4,11 @@
 //! each name, so a program that writes all day costs it no more memory than one that writes once.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use hyper::StatusCode;
 use hyper::http::request::Builder;
-use hyper::{HeaderMap, StatusCode};
 use model::{Error, Result};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
@@ -27,8 +26,6 @@ const UNKNOWN_OUTCOME_PHRASES: [&str; 2] = ["may have been done", "has happened"
 /// A client's pool of keys.
 #[derive(Debug)]
 pub(super) struct IdempotencyKeys {
-    /// Whether the broker's last response advertised idempotency keys. An older broker would apply a retry twice.
-    is_supported: AtomicBool,
     free: Mutex<Vec<Attempt>>,
     permits: Semaphore,
 }
@@ -54,28 +51,15 @@ impl Attempt {
 impl IdempotencyKeys {
     pub(super) fn new() -> Self {
         IdempotencyKeys {
-            is_supported: AtomicBool::new(false),
             free: Mutex::default(),
             permits: Semaphore::new(MAX_CONNECTIONS),
-        }
-    }
-
-    /// Records whether a response advertises idempotency keys.
-    pub(super) fn detect_support(&self, status: StatusCode, headers: &HeaderMap) {
-        // A 5xx response may come from a proxy.
-        if !status.is_server_error() {
-            self.is_supported
-                .store(headers.contains_key("weir-repeats"), Ordering::Relaxed);
         }
     }
 }
 
 impl Pool {
-    /// Sends a write, with retries if the broker supports idempotency keys.
+    /// Sends a write, and retries it with the same idempotency key.
     pub(super) async fn write(&self, request: HttpRequest) -> Result<(StatusCode, Bytes)> {
-        if !self.idempotency.is_supported.load(Ordering::Relaxed) {
-            return self.call(&request).await;
-        }
         let _permit = self.idempotency.permits.acquire().await.ok();
         let last = lock(&self.idempotency.free).pop();
         let first = Attempt {

@@ -8,7 +8,6 @@ use model::{Cursor, Error, Find, Index, KvRow, Order, Page, PredicateRead, Query
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::aggregate::add_upgrade_hint;
 use super::json::{self, TableBody, bad_response, parse};
 use super::pool::HttpRequest;
 use super::rows::{self, Rows};
@@ -79,7 +78,7 @@ fn select_param(shape: &impl Shape) -> Option<(&'static str, Value)> {
 impl Table {
     pub(super) async fn search(&self, query: Map<String, Value>) -> Result<Option<Bytes>> {
         let request = self.search_request(query)?;
-        self.client.post(request).await.map_err(add_upgrade_hint)
+        self.client.post(request).await
     }
 
     fn search_request(&self, query: Map<String, Value>) -> Result<HttpRequest> {
@@ -96,7 +95,6 @@ impl Table {
         Rows::spawn(&self.client, |pool, sender| rows::stream_lines(pool, request, sender))
             .await_first_batch()
             .await
-            .map_err(add_upgrade_hint)
     }
 
     pub(crate) async fn rows<S: Shape>(&self, find: &Find, shape: S) -> Result<Vec<S::Row>> {

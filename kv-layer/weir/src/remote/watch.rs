@@ -11,7 +11,6 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::Table;
-use super::aggregate::add_upgrade_hint;
 use super::client::{Client, check_response};
 use super::json::TableBody;
 use super::pool::{HttpRequest, Pool};
@@ -67,7 +66,7 @@ impl Table {
             _client: self.client.clone(),
         };
         // The first event carries the starting position.
-        watch.next_event().await.map_err(add_upgrade_hint)?;
+        watch.next_event().await?;
         Ok(watch)
     }
 }

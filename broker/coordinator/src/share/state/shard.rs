@@ -40,28 +40,23 @@ pub enum StateRequest {
     /// Reads the state without fencing.
     Summary,
     /// A request from a Weir broker, with stricter checks than Kafka's: a write must match the stored epochs exactly,
-    /// and a duplicate first initialization does not erase delivery progress.
-    Strict(Box<StateRequest>),
-    /// Like [`StateRequest::Strict`], with an additional condition that older releases ignore.
-    Fenced(Fence, Box<StateRequest>),
+    /// and a duplicate first initialization does not erase delivery progress. The fence is a further condition.
+    Strict(Option<Fence>, Box<StateRequest>),
 }
 
 impl StateRequest {
-    /// Returns the request without its `Strict` or `Fenced` wrapper.
+    /// Returns the request without its `Strict` wrapper.
     pub fn plain(&self) -> &StateRequest {
         match self {
-            StateRequest::Strict(request) | StateRequest::Fenced(_, request) => request,
+            StateRequest::Strict(_, request) => request,
             request => request,
         }
     }
 
-    /// Wraps the request in `Strict`, or in `Fenced` if there is a fence.
+    /// Wraps the request in `Strict`.
     #[must_use]
     pub fn strict(self, fence: Option<Fence>) -> StateRequest {
-        match fence {
-            Some(fence) => StateRequest::Fenced(fence, Box::new(self)),
-            None => StateRequest::Strict(Box::new(self)),
-        }
+        StateRequest::Strict(fence, Box::new(self))
     }
 }
 
@@ -134,7 +129,7 @@ impl Shard {
         let stored = self.get(key).cloned();
         let initialized_by = self.states.get(key).and_then(|last| last.order);
         let order = match (&request, request.plain()) {
-            (StateRequest::Fenced(Fence::Order(order), _), StateRequest::Initialize { .. }) => Some(*order),
+            (StateRequest::Strict(Some(Fence::Order(order)), _), StateRequest::Initialize { .. }) => Some(*order),
             (_, StateRequest::Initialize { .. }) => None,
             _ => initialized_by,
         };
@@ -202,7 +197,7 @@ fn decide_with_fencing(
     request: &StateRequest,
 ) -> Result<Decision, Refused> {
     match (request, stored) {
-        (StateRequest::Fenced(Fence::Order(order), _), _)
+        (StateRequest::Strict(Some(Fence::Order(order)), _), _)
             if initialized_by.is_some_and(|last| order.precedes(last)) =>
         {
             Err(Refused::new(
@@ -211,7 +206,7 @@ fn decide_with_fencing(
             ))
         }
         // If the epoch differs, another leader has read and truncated the state in the meantime.
-        (StateRequest::Fenced(Fence::EpochEnd(end), _), Some(stored))
+        (StateRequest::Strict(Some(Fence::EpochEnd(end)), _), Some(stored))
             if end.leader_epoch == stored.summary.leader_epoch =>
         {
             decide(Some(&stored.truncated(end.end_offset)), request)
@@ -229,7 +224,7 @@ fn decide(stored: Option<&Stored>, request: &StateRequest) -> Result<Decision, R
         false => Ok(()),
     };
     match (request, stored) {
-        (StateRequest::Strict(request) | StateRequest::Fenced(_, request), stored) => {
+        (StateRequest::Strict(_, request), stored) => {
             match (&**request, stored.map(|stored| stored.summary)) {
                 // Require equality, because epochs restart when a group is deleted.
                 (StateRequest::Write(Stored { summary, .. }), Some(current))

@@ -110,7 +110,7 @@ fn newer_leader_and_state_epochs_fence_older_requests() {
 
 #[test]
 fn stale_requests_of_deleted_group_do_not_affect_recreated_group() {
-    let strict = |ask| StateRequest::Strict(Box::new(ask));
+    let strict = |ask| StateRequest::Strict(None, Box::new(ask));
     let fenced = Err(ResponseError::FencedStateEpoch);
     let (requests, expected): (Vec<_>, Vec<_>) = [
         (initialize(2), Ok(0)),

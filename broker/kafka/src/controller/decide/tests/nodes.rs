@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 
 use crate::controller::decide::{ProducerIdBlock, ProducerIdsExhausted, allocate_producer_ids};
 use crate::controller::fixture::{Cluster, LISTENER, registration};
+use node::metadata::Decision;
 use node::metadata::decide::register_broker;
-use node::metadata::record::{ProducerIdsRecord, Record};
+use node::metadata::features::{METADATA_VERSION, SHARE_VERSION};
+use node::metadata::record::{FeatureLevelRecord, ProducerIdsRecord, Record};
 
 #[test]
 fn a_broker_registers_once_and_again_when_its_address_changes() {
@@ -75,4 +77,21 @@ fn reports_producer_id_exhaustion() {
         Err(ProducerIdsExhausted { next, size: 1000 })
     );
     assert!(allocate_producer_ids(&image, 1, 0, 999, &BTreeSet::new()).is_ok());
+}
+
+#[test]
+fn registration_raises_feature_levels_only_if_they_were_never_finalized() {
+    let share_version_after = |metadata_version| {
+        let mut cluster = Cluster::new(1);
+        let levels = [(METADATA_VERSION, metadata_version), (SHARE_VERSION, 0)].map(|(name, feature_level)| {
+            Record::FeatureLevel(FeatureLevelRecord {
+                name: name.to_owned(),
+                feature_level,
+            })
+        });
+        cluster.apply(Decision::from_iter(levels));
+        cluster.apply(register_broker(&cluster.image, &registration(1, 9092)));
+        cluster.image.feature_level(SHARE_VERSION)
+    };
+    assert_eq!([30, 33].map(share_version_after), [2, 0]);
 }
