@@ -52,8 +52,8 @@ pub(crate) struct Topic {
     pub(crate) replicas: usize,
     pub(crate) is_compacted: bool,
     pub(crate) settings: Settings,
-    /// Defaults inherited from the broker's configuration, which a restore turns into topic settings. Empty in backups
-    /// of earlier releases.
+    /// Defaults inherited from the broker's configuration, which a restore turns into topic settings. A stored manifest may
+    /// lack them.
     #[serde(default, skip_serializing_if = "Settings::is_empty")]
     pub(crate) inherited: Settings,
     pub(crate) partitions: Vec<PartitionBackup>,
@@ -80,7 +80,7 @@ pub(crate) struct PartitionBackup {
     /// The records from this offset on were committed while the backup ran, so a restore may leave them out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) optional_from: Option<i64>,
-    /// The replica assignment, the preferred leader first. Empty in backups of earlier releases.
+    /// The replica assignment, the preferred leader first. A stored manifest may lack it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) replicas: Vec<i32>,
 }
@@ -117,11 +117,9 @@ pub struct ClusterState {
     pub(crate) settings: Vec<(i8, String, Settings)>,
     pub(crate) rules: Vec<Acl>,
     pub(crate) quotas: Vec<Quota>,
-    /// Empty in backups of earlier releases.
     #[serde(default)]
     pub(crate) shares: ShareGroupOffsets,
-    /// The users' credentials, encrypted by a broker and hex-encoded. Earlier releases ignore this field and show its
-    /// note in `left_out`.
+    /// The users' credentials, encrypted by a broker and hex-encoded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) users: Option<String>,
     /// Notes for the user about state that could not be backed up.

@@ -167,7 +167,7 @@ fn version_flag_prints_package_version() {
     assert!(!host_name().is_empty());
 }
 
-/// Backward compatibility: `released.txt` uses every option of every command of an earlier release.
+/// `released.txt` uses every documented option of every command.
 #[test]
 fn command_lines_of_earlier_releases_still_parse() {
     for line in include_str!("released.txt").lines() {

@@ -346,8 +346,8 @@ impl BrokerConfig {
         Ok(config.with_reloadable(self.reloadable.clone()))
     }
 
-    /// Returns a standalone variant of this configuration if its controller list has a single entry. Earlier releases
-    /// ran such a broker standalone regardless of its roles, so their data directories belong to no other cluster.
+    /// Returns a standalone variant of this configuration if its controller list has a single entry. Such a broker's
+    /// stored data directory may be a standalone one, regardless of its roles.
     pub fn as_standalone(&self) -> Option<Self> {
         let has_one_entry = self.cluster.as_ref()?.declaration.list.len() == 1;
         if !has_one_entry || self.is_controller_only() {

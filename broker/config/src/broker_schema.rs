@@ -51,7 +51,7 @@ impl BrokerSchema<'_> {
         if kind == ResourceType::Link || self.check(kind, resource, current).is_ok() {
             return Err(error);
         }
-        // A stored value that only an older release allowed must not block changes to other properties.
+        // A stored value that is not allowed must not block changes to other properties.
         let is_legacy = |name: &String, value: &String| {
             let alone = Overrides::from([(name.clone(), value.clone())]);
             current.get(name) == Some(value) && self.check(kind, resource, &alone).is_err()

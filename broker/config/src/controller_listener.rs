@@ -67,7 +67,7 @@ pub(super) fn new(
     if cluster.roles == Roles::Controller {
         return checked.map(|()| Some(listener));
     }
-    // Earlier releases did not read these settings, so they must not prevent a start.
+    // A broker works without this listener, so its settings must not prevent a start.
     let is_named = !settings.list("controller.listener.names").is_empty();
     let is_allowed = settings.bool(ANONYMOUS)
         || (is_named && (authenticates(&listener) || adds_no_anonymous_exposure(clients, &listener)));

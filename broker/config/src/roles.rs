@@ -33,8 +33,7 @@ pub(super) fn configured_roles(settings: &Settings) -> Roles {
     }
 }
 
-/// Kafka rejects a broker-only node in the voter list. Weir only warns: earlier releases ignored the role, so existing
-/// clusters rely on the node's vote.
+/// Kafka rejects a broker-only node in the voter list. Weir only warns, because the cluster may rely on the node's vote.
 pub(super) fn role_mismatch_warning(settings: &Settings, cluster: &ClusterConfig) -> Option<String> {
     (configured_roles(settings) != cluster.roles).then(|| {
         format!(

@@ -18,8 +18,8 @@ use crate::{Answer, Decoded, Result, frame, write};
 
 const MAX_SEARCHES: usize = 1_000;
 
-/// The opaque token that a client passes from Find to Commit: the predicate as JSON, and the rows read. Any node of any
-/// release must be able to decode it.
+/// The opaque token that a client passes from Find to Commit: the predicate as JSON, and the rows read. Any node can
+/// decode it.
 pub(crate) fn search_token(predicate: String, table: &str, rows: &[Row]) -> Bytes {
     let read = |row: &Row| RowRead {
         table: String::new(),

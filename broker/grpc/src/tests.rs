@@ -216,7 +216,7 @@ fn read_and_write_of_same_row_become_conditional_write() {
     assert_eq!(call(Method::Commit, &request).unwrap_err().code(), Code::Aborted);
 }
 
-/// The digest of an idempotency key covers these bytes, and release 7690576f has stored such digests in logs.
+/// The digest of an idempotency key covers these bytes, and logs store such digests.
 #[test]
 fn commit_body_matches_released_encoding() {
     use row_write::{Change, End, OnlyIf};

@@ -12,7 +12,7 @@ use std::fmt::Display;
 use model::Error;
 use model::unavailable::is_permanent;
 
-/// Part of the protocol between nodes: all releases end such an error with it.
+/// Part of the protocol between nodes: such an error ends with it.
 const UNKNOWN_OUTCOME: &str = "; the data may have been written, so check before retrying";
 
 /// Whether the same request may succeed later, without an operator's help.
@@ -46,7 +46,7 @@ mod tests {
     use crate::reply::Replies;
     use crate::rows::{Halt, error_message};
 
-    /// As a node of the previous release sends it.
+    /// As another node sends it.
     const RELAYED: &[u8] = b"-ERR the request timed out; the data may have been written, so check before retrying\r\n";
 
     #[test]

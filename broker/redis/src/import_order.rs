@@ -1,7 +1,7 @@
 //! The order in which an import writes the records of collections, one by one, while clients use the table.
 //!
 //! Invariant: a collection never looks orphaned, and a collection with a head record has all its elements. Until the
-//! head is written, the owner record points to itself. That is not a valid head in this release, so the sweeper skips
+//! head is written, the owner record points to itself. That is not a valid head, so the sweeper skips
 //! the collection.
 
 use bytes::Bytes;

@@ -58,11 +58,11 @@ pub struct Invalid(pub(crate) String);
 
 /// The textual forms of a schema. Each pair has the form without and with `normalize`.
 pub(crate) struct SchemaTextForms {
-    /// The submitted text, minimally reformatted. Release 0.1 stored this form.
+    /// The submitted text, minimally reformatted. Stored versions may have this form.
     pub(crate) text: String,
     /// As Confluent's registry stores it.
     pub(crate) canonical: [String; 2],
-    /// Equal for schemas that release 0.1 considered identical. This must not change, or stored versions could swap
+    /// Tells equivalent stored versions apart by their spelling. This must not change, or stored versions could swap
     /// ids.
     pub(crate) same: [String; 2],
     /// Equal for schemas that Confluent's registry considers identical.

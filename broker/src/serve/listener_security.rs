@@ -15,7 +15,7 @@ use super::listen::BoundListener;
 /// The certificates and keys of each listener. They are read before the data directory is opened, which may take long.
 pub(super) struct TlsKeys(Vec<Option<tls::Server>>);
 
-/// Earlier releases ignored the controller listener's settings, so a broker starts without that listener if they are unusable.
+/// A broker starts without the controller listener if its settings are unusable.
 fn ignore_error_unless_controller_only<T>(
     config: &BrokerConfig,
     result: Result<T, AuthenticatorError>,

@@ -84,7 +84,7 @@ impl Views {
         Ok(end.offset)
     }
 
-    /// Authorizes the view's owner as a consumer. Views from earlier releases have no owner and always pass.
+    /// Authorizes the view's owner as a consumer. A stored view without an owner always passes.
     fn authorize_owner(&self, view: &View) -> Result<(), String> {
         let (access, image) = (&self.context.access, self.node.image());
         let topic = image.topic_by_id(view.id).ok_or("the view was deleted")?;

@@ -101,7 +101,6 @@ impl PartitionFault {
 
     /// Extracts the partition's directory from a corruption message, if the path needs no shell quoting.
     pub fn directory(&self) -> Option<&str> {
-        // Tools of earlier releases parse this phrase too, so it must not be reworded.
         let (path, _) = self.reason.split_once(" is damaged at byte ")?;
         let dir = match path.strip_suffix(".log") {
             Some(_) => Path::new(path).parent()?.to_str()?,

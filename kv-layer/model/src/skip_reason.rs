@@ -19,7 +19,7 @@ pub fn expiry_of_header(value: &[u8]) -> Option<i64> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum SkipReason {
-    /// The record comes from a key list of an earlier release, which stored no reason.
+    /// The record comes from a stored key list without reasons.
     Unknown = 0,
     /// `kv.partitioner` assigns its key to another partition.
     WrongPartition = 1,

@@ -1,7 +1,6 @@
 //! Tells which reasons for [`Error::Unavailable`](crate::Error::Unavailable) need an operator.
 //!
-//! The released API and the protocol between nodes carry a reason only as text, so its producer includes one of these
-//! phrases. Do not reword them: nodes of other releases send and match them too.
+//! The error carries a reason only as text, so its producer includes one of these phrases.
 
 /// A table exceeds the memory limit while loading.
 pub const RAISE_LIMIT: &str = "Raise the limit";

@@ -4,7 +4,7 @@
 //! requests is bounded.
 
 use bytes::{Bytes, BytesMut};
-use weir_gateways::redis::parse::{MAX_BYTES, MAX_WORDS, Malformed, Parser};
+use weir_redis::parse::{MAX_BYTES, MAX_WORDS, Malformed, Parser};
 
 use crate::choices::Choices;
 use crate::mutate::mutate;

@@ -342,8 +342,8 @@ impl World {
     }
 }
 
-/// Whether the metadata has a level of `weir.version`. Most runs store one first, like the clusters that earlier releases
-/// created. It must have no effect.
+/// Whether the metadata has a level of `weir.version`. Most runs store one first.
+/// It must have no effect.
 pub(super) fn has_stored_level(image: &Image) -> bool {
     image.feature_level(WEIR.name) > 0
 }

@@ -37,7 +37,7 @@ pub(crate) struct SavedState {
     /// The high watermarks of tiered topics, or 0 if unknown. A restore uses them to report how much was not uploaded.
     #[serde(default)]
     pub(crate) log_ends: BTreeMap<Uuid, Vec<i64>>,
-    /// How often the controller answers [probes](probe). Earlier releases do not answer.
+    /// How often the controller answers [probes](probe). Without it, probes get no answer.
     #[serde(default)]
     pub(crate) probe_interval_ms: Option<u64>,
     /// Warnings about parts of the state that are missing or stale.

@@ -111,7 +111,7 @@ pub(super) async fn run(args: &RebalanceArgs) -> Result<(), ToolError> {
 
 fn require_supported<T>(response: Option<T>) -> Result<T, ToolError> {
     response.ok_or_else(|| {
-        let message = "this cluster cannot rebalance itself: it runs Apache Kafka or an earlier release of Weir";
+        let message = "this cluster cannot rebalance itself: it runs Apache Kafka";
         ToolError::Failed(message.to_owned())
     })
 }

@@ -14,7 +14,7 @@ use crate::error::{ClientError, check_error_code};
 pub const REBALANCE_TAG: i32 = 10_040;
 
 impl Cluster {
-    /// Queries the controller's rebalancing state. Returns `None` for Kafka and earlier Weir releases.
+    /// Queries the controller's rebalancing state. Returns `None` for Kafka.
     pub async fn query_rebalance(&self, query: Query) -> Result<Option<Report>, ClientError> {
         let request = ListPartitionReassignmentsRequest::default()
             .with_timeout_ms(self.timeout_ms())
@@ -28,7 +28,7 @@ impl Cluster {
         .await
     }
 
-    /// Starts or cancels a rebalance. Returns `None` for Kafka and earlier Weir releases.
+    /// Starts or cancels a rebalance. Returns `None` for Kafka.
     pub async fn command_rebalance(&self, command: Command) -> Result<Option<Report>, ClientError> {
         let request = AlterPartitionReassignmentsRequest::default()
             .with_timeout_ms(self.timeout_ms())

@@ -15,8 +15,7 @@ pub const REMOTE_REPAIR_TAG: i32 = 10_070;
 const POLL_BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
 
 impl Cluster {
-    /// Sends a repair to the partition leader or the controller and waits for it to finish. Returns `None` for Kafka
-    /// and earlier releases.
+    /// Sends a repair to the partition leader or the controller and waits for it to finish. Returns `None` for Kafka.
     pub async fn repair_remote(&self, request: &Request) -> Result<Option<Reply>, ClientError> {
         let message = ElectLeadersRequest::default()
             .with_topic_partitions(Some(Vec::new()))

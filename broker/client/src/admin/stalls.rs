@@ -1,4 +1,4 @@
-//! The work that a broker's watchdog reports as stalled, in a tagged field of DescribeLogDirs. Kafka and earlier releases report none.
+//! The work that a broker's watchdog reports as stalled, in a tagged field of DescribeLogDirs. Kafka reports none.
 
 use bytes::Bytes;
 use kafka_protocol::messages::DescribeLogDirsRequest;

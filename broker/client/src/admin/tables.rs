@@ -1,5 +1,5 @@
 //! Problems that make tables unavailable although their logs are online. Weir reports them in a tagged field of
-//! DescribeLogDirs; Kafka and earlier releases report nothing.
+//! DescribeLogDirs; Kafka reports nothing.
 
 use bytes::Bytes;
 use kafka_protocol::messages::DescribeLogDirsRequest;

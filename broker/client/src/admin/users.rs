@@ -65,12 +65,7 @@ impl Cluster {
             let mut response = self.any().await?.call(&request).await?;
             check_error_code(response.error_code, &response.error_message, "users")?;
             let sealed = response.unknown_tagged_fields.remove(&SEALED_USERS_TAG);
-            sealed.ok_or_else(|| {
-                missing_entry(
-                    "the broker",
-                    "credentials, which Kafka and earlier releases of Weir do not export",
-                )
-            })
+            sealed.ok_or_else(|| missing_entry("the broker", "credentials, which Kafka does not export"))
         };
         self.retry(Effect::None, attempt).await
     }

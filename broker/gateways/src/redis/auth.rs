@@ -9,13 +9,13 @@ use weir_network::authentication::{Caller, Credential, IncomingConnection};
 use weir_network::authorization::STALE_ACLS;
 
 use super::commands::{Command, Handler, SessionCommand};
-use super::parse::Commands;
 use super::reply::Replies;
 use super::rows::Halt;
 use super::runner::Runner;
 use super::server_commands;
 use crate::TableAuthorizer;
 use crate::authorizer::{BLIND_WRITE, Denied, Permission, READ_WRITE};
+use weir_redis::parse::Commands;
 
 /// Maximum pipelined commands authorized ahead of execution.
 const MAX_PREAUTHORIZED_COMMANDS: usize = 1_000;

@@ -15,7 +15,6 @@ use weir_redis::waiters::{Claim, Serving, Waiter};
 
 use super::commands::{Command, Handler};
 use super::failure::unknown_outcome;
-use super::parse::Commands;
 use super::priority::{CONTENDED_SCRIPTS, STARVED_AFTER};
 use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, Rows, error_message};
@@ -29,6 +28,7 @@ use super::session::MultiQueue;
 use super::watched::WatchedKeys;
 use super::{GatewayState, keyspace, staged, sweep};
 use crate::authorizer::{CREATE_TABLE, MUTATION_QUOTA_EXCEEDED, Permission};
+use weir_redis::parse::Commands;
 
 /// Maximum uncached keys loaded at a time.
 const MAX_PREFETCH_KEYS: usize = 256;

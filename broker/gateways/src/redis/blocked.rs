@@ -15,12 +15,12 @@ use weir_redis::waiters::Waiter;
 use super::blocked_remote::{RemoteWait, WAITING};
 use super::commands::Command;
 use super::forwarded_waits::ForwardedWait;
-use super::parse::Commands;
-use super::parse::reply::parse_error;
 use super::reply::Replies;
 use super::rows::Halt;
 use super::runner::{BatchInput, Runner};
 use crate::service::Retry;
+use weir_redis::parse::Commands;
+use weir_redis::parse::reply::parse_error;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Retry interval for a client that cannot join a queue because the table has no leader.

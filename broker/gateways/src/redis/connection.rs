@@ -23,10 +23,10 @@ use weir_network::connection::{Control, Order};
 
 use super::GatewayState;
 use super::auth::AccessControl;
-use super::parse::{Malformed, Parser};
 use super::reply::Replies;
 use super::runner::Runner;
 use super::server_commands::Client;
+use weir_redis::parse::{Malformed, Parser};
 
 /// Minimum capacity reserved when the read buffer grows.
 const READ_BYTES: usize = 16 << 10;

@@ -11,13 +11,13 @@ use weir_redis::scan::LARGEST_PAGE;
 
 use super::commands::{Command, KeyspaceCommand};
 use super::failure::is_unknown_outcome;
-use super::parse::Commands;
-use super::parse::reply::{parse_error, parse_string, parse_strings, split_array};
 use super::reply::Replies;
 use super::rows::{Done, Halt};
 use super::runner::Runner;
 use super::{DEFAULT_DATABASE_TOPIC, keyspace, number};
 use crate::authorizer::Permission;
+use weir_redis::parse::Commands;
+use weir_redis::parse::reply::{parse_error, parse_string, parse_strings, split_array};
 
 const AUDIT_EVENT: &str = "FlushTable";
 const UNEXPECTED_REPLY: &str = "ERR unexpected reply from another node";

@@ -22,7 +22,7 @@ use weir_network::peers::Cluster;
 use weir_redis::memory::{Charge, OUT_OF_MEMORY, SMALL};
 
 use super::commands::Command;
-use super::parse::reply::first_reply_len;
+use weir_redis::parse::reply::first_reply_len;
 
 /// Sets the database and RESP version for the commands that follow.
 pub(super) const SET_SESSION_COMMAND: &[u8] = b"WEIR.FOR";

@@ -12,11 +12,11 @@ use super::commands::{Command, Handler, KeyspaceCommand};
 use super::failure::not_executed;
 use super::forward::PARTITION_QUERY_COMMAND;
 use super::keyspace::{MAX_KEYS, Query, TOO_MANY_BYTES, TOO_MANY_KEYS, to_halt};
-use super::parse::reply::{parse_error, split_header};
 use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, error_message};
 use super::runner::Runner;
 use crate::service::Retry;
+use weir_redis::parse::reply::{parse_error, split_header};
 
 impl Runner {
     pub(super) fn needs_scatter_gather(&self, kind: KeyspaceCommand, args: &[Bytes]) -> bool {

@@ -1,6 +1,6 @@
 //! The Redis gateway: serves the keys of the selected table as strings and collections.
 //!
-//! [`connection`] does the I/O, [`parse`] splits the input into commands, [`auth`] authorizes them, and [`runner`] executes them in
+//! [`connection`] does the I/O, [`weir_redis::parse`] splits the input into commands, [`auth`] authorizes them, and [`runner`] executes them in
 //! batches. The commands themselves are in the crate [`weir_redis`]. In a cluster, [`route`] chooses the node and [`forward`] sends
 //! the command there. [`sweep`] removes the records of deleted collections.
 
@@ -48,9 +48,6 @@ use weir_redis::waiters::Waiters;
 use weir_redis::{commands, failure, number, reply, rows, server_commands};
 
 use crate::TableAuthorizer;
-
-// Public here because this is its released path.
-pub use weir_redis::parse;
 
 /// The topic of database 0. Database N uses `redis-N`.
 const DEFAULT_DATABASE_TOPIC: &str = "redis";

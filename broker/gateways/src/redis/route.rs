@@ -14,8 +14,6 @@ use weir_redis::layout::stored;
 use super::commands::{Command, Handler, KeyspaceCommand};
 use super::failure::{not_executed, unknown_outcome};
 use super::forward::{ForwardOutcome, KEY_STATE_COMMAND, WRONG_NODE_ERROR, is_read_only};
-use super::parse::Commands;
-use super::parse::reply::split_array;
 use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, error_message};
 use super::runner::{BatchInput, COMMAND_TIMEOUT, Runner, reply_if_error};
@@ -24,6 +22,8 @@ use super::session::MultiQueue;
 use super::watched::{KeyState, WatchedKeys};
 use super::{keyspace, number};
 use crate::service::Retry;
+use weir_redis::parse::Commands;
+use weir_redis::parse::reply::split_array;
 
 /// Maximum commands routed together.
 const MAX_COMMANDS_PER_GROUP: usize = 1_000;

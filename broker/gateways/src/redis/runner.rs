@@ -24,7 +24,6 @@ use super::commands::{Command, Handler, ServerHandler, SessionCommand};
 use super::failure::{not_executed, unknown_outcome};
 use super::forward::Forwarder;
 use super::forwarded_waits::RemoteClient;
-use super::parse::Commands;
 use super::pubsub::PendingMessages;
 use super::reply::Replies;
 use super::rows::{Halt, error_message};
@@ -35,6 +34,7 @@ use super::timer::Timer;
 use super::watched::{KeyState, WatchedKeys};
 use super::{GatewayState, forward, keyspace, number};
 use crate::service::Retry;
+use weir_redis::parse::Commands;
 
 /// Timeout for each operation. A timeout does not roll back writes.
 pub(super) const COMMAND_TIMEOUT: Duration = crate::service::REQUEST_TIMEOUT;

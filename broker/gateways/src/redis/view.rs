@@ -4,8 +4,8 @@ use model::Result;
 use tables::{Freshness, is_view};
 
 use super::commands::Command;
-use super::parse::Commands;
 use super::runner::Runner;
+use weir_redis::parse::Commands;
 
 impl Runner {
     /// Whether the selected table is a view whose state this node must check. For a forwarded command, the sender has

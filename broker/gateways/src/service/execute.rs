@@ -23,7 +23,7 @@ impl TableService {
         let (table, operation) = match request {
             Request::Table(table, operation) => (table, operation),
             Request::Commit(transaction) => {
-                // The digest covers the HTTP body, so that a retry is recognized on every node and by every release.
+                // The digest covers the HTTP body, so that a retry is recognized on every node, also after an upgrade.
                 let id = match self.idempotency_key(context)? {
                     Some(id) => Some(id.with_content(&form.get(context, request).await?.body)),
                     None => None,

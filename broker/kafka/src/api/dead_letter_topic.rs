@@ -1,7 +1,7 @@
 //! Which topics may receive a share group's dead letters, and their automatic creation (KIP-1191).
 //!
-//! Deviation: Kafka's two restrictions, a name prefix and an opt-in by the topic, are off by default. An earlier Weir
-//! release accepted any topic, and naming a dead-letter topic already requires permission to write to it.
+//! Deviation: Kafka's two restrictions, a name prefix and an opt-in by the topic, are off by default, because
+//! naming a dead-letter topic already requires permission to write to it.
 
 use std::sync::Arc;
 

@@ -169,7 +169,7 @@ fn schema_validates_settings_per_resource_type() {
     check(ResourceType::Group, "g", &[("consumer.session.timeout.ms", "5")], &[]).unwrap_err();
     check(ResourceType::Group, "g", &[("retention.ms", "5")], &[]).unwrap_err();
     check(ResourceType::ClientMetrics, "m", &[("interval.ms", "1000")], &[]).unwrap();
-    // An obsolete setting from an older release does not block other changes.
+    // A stored setting that is unknown does not block other changes.
     let left_over = ("gone", "1");
     check(
         ResourceType::Topic,

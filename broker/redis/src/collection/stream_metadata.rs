@@ -1,7 +1,7 @@
 //! A collection's auxiliary records: a sorted map and a small counters record. Streams keep their consumer groups and
 //! counters there.
 //!
-//! They are keyed by the collection's id, so they survive a rename and are swept with it. Earlier releases ignore them.
+//! They are keyed by the collection's id, so they survive a rename and are swept with it.
 //!
 //! Invariant: every change to the map writes its root record but not the head, so a batch's read set needs both.
 

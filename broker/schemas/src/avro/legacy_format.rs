@@ -1,4 +1,4 @@
-//! The text that release 0.1 stored for a schema. It distinguishes more spellings than the [canonical](super::canonical) text, so
+//! A form of a schema's text that `_schemas` may hold. It distinguishes more spellings than the [canonical](super::canonical) text, so
 //! it decides between stored versions that are equivalent.
 
 use serde_json::{Map, Value};

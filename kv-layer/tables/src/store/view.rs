@@ -27,7 +27,7 @@ pub fn view_is_read_only(topic: &str) -> String {
     )
 }
 
-/// Redacts a view's stop reason for a user without permission to read its source. Reasons written by earlier releases
+/// Redacts a view's stop reason for a user without permission to read its source. A stored reason may
 /// quote the invalid record.
 pub fn redact_view_reason(reason: &str) -> &str {
     const INVALID_RECORD_MARKER: &str = ": invalid record";

@@ -1,8 +1,8 @@
 //! Offline conversion of a data directory: encrypts all files with the newest key, or decrypts them.
 //!
 //! Invariant: every file is always complete, in its old or its new form. Each step is durable before the next:
-//! 1. Flag the keyring as converting, which stops this release from starting.
-//! 2. Mark the directory as encrypted, which stops older releases.
+//! 1. Flag the keyring as converting, which prevents a start.
+//! 2. Mark the directory as encrypted, which prevents a start without the keyring.
 //! 3. Copy, sync and rename each file, and sync each directory.
 //! 4. Clear the flag and, after decrypting, the mark.
 //!

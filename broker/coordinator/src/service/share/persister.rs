@@ -86,8 +86,7 @@ pub(super) async fn load_as_leader(
 /// A state reset by an admin has no epoch, and is valid up to the log's last unclean recovery.
 fn epoch_end(partition: &Partition, leader_epoch: i32, recovered_in: Option<i32>) -> Option<EpochEnd> {
     let epoch = if leader_epoch == UNSET {
-        // Ignore recoveries by older releases. Those releases gave no epoch to a state that was reset after the
-        // recovery, so such a state may be newer than the recovery.
+        // A stored recovery with a lower epoch may be older than a state without an epoch.
         recovered_in.filter(|epoch| *epoch >= storage::leader_epochs::FIRST_RECOVERY_EPOCH)? - 1
     } else {
         leader_epoch

@@ -44,7 +44,7 @@ async fn node_id_0_serves_and_is_reported_as_0() {
     assert!(node.context.node.out_of_service().is_empty());
 }
 
-/// Releases without support for node 0 wrote `weir.meta`, a journal and an empty log before they failed.
+/// Such a directory has `weir.meta`, a journal and an empty log.
 #[tokio::test]
 async fn opens_directory_left_by_a_failed_node_0_start() {
     let disk = SimulatedDisk::new(1);

@@ -2,7 +2,7 @@
 //!
 //! Values migrate through `_rest`, which overrides a column. First, values whose text a cast would change are copied
 //! there. Then the column is altered, and values in `_rest` that now fit a column are moved to it. The last step also
-//! repairs rows written by earlier releases.
+//! repairs existing rows.
 //!
 //! Invariant: after every step, an import reads the same rows. MySQL commits at each ALTER TABLE, so an export can be
 //! interrupted between steps.

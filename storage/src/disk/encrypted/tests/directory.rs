@@ -159,7 +159,7 @@ fn is_marked(disk: &SimulatedDisk) -> bool {
     disk.peek_cached(&Path::new(DIR).join(META)).unwrap() == [1]
 }
 
-/// Any node that can start, whether it has the keys or is an older release that checks only the mark, must read all
+/// Any node that can start, whether it has the keys or checks only the mark, must read all
 /// files intact.
 pub(super) fn convert_with_crashes(seed: u64) {
     let mut random = StdRng::seed_from_u64(seed);
