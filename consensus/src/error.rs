@@ -63,7 +63,7 @@ pub enum MembershipError {
     NotReady,
     /// The change is invalid for the current membership.
     #[error("invalid membership change: {0}")]
-    Misfit(&'static str),
+    Mismatch(&'static str),
     #[error(transparent)]
     Replica(#[from] ReplicaError),
 }

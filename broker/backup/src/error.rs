@@ -76,7 +76,7 @@ pub enum Error {
     Unmarked(String),
     /// A prune considered this backup dead and may have deleted its files.
     #[error("this backup stalled for so long that another one treated it as killed: run it again")]
-    GivenUp,
+    Abandoned,
     /// Compaction removed records that a point-in-time restore needs.
     #[error(
         "{partitions} cannot be restored to that point in time: records were compacted away before they were backed up. Restore a \

@@ -160,7 +160,7 @@ impl AppendArgs {
             keep: self.keep,
             commit_bytes: self.commit_bytes,
             accepts_gaps: self.accept_gaps,
-            accepts_misfits: self.accept_misfits,
+            accepts_mismatches: self.accept_misfits,
             catalog,
         })
     }
@@ -170,7 +170,7 @@ fn report_event(args: &AppendArgs, event: Event) {
     let Appended {
         version,
         records,
-        misfits,
+        mismatches,
         opaque,
         mut columns,
     } = match event {
@@ -190,8 +190,8 @@ fn report_event(args: &AppendArgs, event: Event) {
     if !columns.is_empty() {
         print_stderr(format!("  new columns: {}", columns.join(", ")));
     }
-    if misfits > 0 {
-        print_stderr(format!("  {misfits} with fields that fit no column: see _rest"));
+    if mismatches > 0 {
+        print_stderr(format!("  {mismatches} with fields that fit no column: see _rest"));
     }
     if opaque > 0 && !matches!(args.values, ValueFormatArg::Bytes) {
         print_stderr(format!("  {opaque} whose value has no fields: see _kafka_value"));

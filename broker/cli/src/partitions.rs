@@ -43,7 +43,7 @@ pub(super) async fn available_offsets(
 ) -> Result<BTreeMap<TopicPartition, i64>, ToolError> {
     let mut offsets = BTreeMap::new();
     let mut problems = BTreeSet::new();
-    let mut troubles = None;
+    let mut faults = None;
     let queries = offset_queries(partitions, spec);
     for (partition, offset) in cluster.offsets_by_partition(&queries, if_deleted).await? {
         let problem = match offset {
@@ -53,11 +53,11 @@ pub(super) async fn available_offsets(
             }
             Err(problem) => problem,
         };
-        if problem.code() == Some(ErrorCode::KAFKA_STORAGE_ERROR) && troubles.is_none() {
+        if problem.code() == Some(ErrorCode::KAFKA_STORAGE_ERROR) && faults.is_none() {
             // If no details are available, report the original error.
-            troubles = Some(cluster.disks().await.unwrap_or_default().troubles);
+            faults = Some(cluster.disks().await.unwrap_or_default().faults);
         }
-        let trouble = troubles.as_ref().and_then(|troubles| troubles.get(&partition));
+        let trouble = faults.as_ref().and_then(|faults| faults.get(&partition));
         let problem = match trouble {
             Some(trouble) => ClientError::OutOfService {
                 subject: format!("{}-{}", partition.0, partition.1),

@@ -39,7 +39,7 @@ pub struct BrokerConfig {
     /// The first entry of `log.dirs`, or of `log.dir` if only that is set.
     pub data_dir: PathBuf,
     /// The remaining log directories.
-    pub further_dirs: Vec<PathBuf>,
+    pub secondary_dirs: Vec<PathBuf>,
     /// The key source, if encryption at rest is enabled.
     pub encryption: Option<KeySource>,
     /// `None` if tiered storage is disabled.
@@ -247,7 +247,7 @@ impl BrokerConfig {
         super::misnamed::check(&settings)?;
         let node_id = node_id::resolve(&settings)?;
         let defaults = TopicConfig::resolve(&settings, &Overrides::new(), TopicKind::User);
-        let (data_dir, further_dirs) = super::log_dirs::read(&settings)?;
+        let (data_dir, secondary_dirs) = super::log_dirs::read(&settings)?;
         let (mut listeners, admin_listen) = (Listeners::new(&settings, host_name)?, admin_listen(&settings)?);
         let cluster = match is_standalone {
             true => None,
@@ -265,7 +265,7 @@ impl BrokerConfig {
             cluster,
             rack: settings.text("broker.rack"),
             data_dir,
-            further_dirs,
+            secondary_dirs,
             encryption: KeySource::for_data_dir(&settings)?,
             remote: RemoteConfig::of(&settings)?,
             admin_security: secured::admin_security(&settings, candidates, &admin_listen)?,
@@ -403,7 +403,7 @@ impl BrokerConfig {
     /// Warnings about settings that have no effect, to be logged once at startup.
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = super::warnings::ignored_settings(self.settings());
-        warnings.extend(self.settings().remarks().iter().cloned());
+        warnings.extend(self.settings().override_warnings().iter().cloned());
         warnings.extend(self.listeners.warnings.iter().cloned());
         match &self.cluster {
             None => warnings.extend(standalone::warnings(self.settings(), self.node_id)),

@@ -77,7 +77,7 @@ impl BrokerConfig {
     /// Returns an error message if `value` is not a valid `cordoned.log.dirs` for this broker.
     pub fn refuse_cordon(&self, value: &str) -> Option<String> {
         let dirs: Vec<_> = std::iter::once(&self.data_dir)
-            .chain(&self.further_dirs)
+            .chain(&self.secondary_dirs)
             .cloned()
             .collect();
         let names: Vec<_> = value.split(',').map(|name| name.trim().to_owned()).collect();

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use node::Node;
-use weir_network::audit::{Act, Audit, Ending, Kind};
+use weir_network::audit::{AdminOperation, Audit, Ending, Kind};
 use weir_network::authentication::Caller;
 use weir_network::authorization::{Access, CLUSTER, Operation, ResourceType};
 use weir_network::broker_context::BrokerContext;
@@ -151,14 +151,14 @@ impl TableAuthorizer {
         ending: Ending<'_>,
     ) {
         if self.is_audited(caller) {
-            let act = Act {
+            let act = AdminOperation {
                 what,
                 resource: &format!("Topic:{topic}"),
                 detail,
                 client_id: None,
                 ending,
             };
-            self.audit.act_as(Kind::Act, caller.info(), act);
+            self.audit.record_operation(Kind::AdminOperation, caller.info(), act);
         }
     }
 

@@ -42,7 +42,7 @@ impl ProtocolHandler for Postgres {
         };
         // Queries are read-only, so they are safe to abort.
         let stop = poll_fn(move |cx| match order.order(cx) {
-            Order::GoOn => Poll::Pending,
+            Order::Continue => Poll::Pending,
             Order::Drain | Order::Abort => Poll::Ready(()),
         });
         Box::pin(async move {
@@ -79,7 +79,7 @@ async fn handshake(sql: &Sql, stream: &mut HandedOver) -> io::Result<Option<(Cal
             .iter()
             .find(|(name, _)| name == "user")
             .map(|(_, user)| user.clone());
-        let caller = match stream.guest.implicit_caller() {
+        let caller = match stream.incoming_connection.implicit_caller() {
             Some(caller) => Some(caller),
             None => log_in(stream, user.unwrap_or_default()).await?,
         };
@@ -111,7 +111,10 @@ async fn log_in(stream: &mut HandedOver, user: String) -> io::Result<Option<Call
     let Some(Ok(password)) = message[4..].strip_suffix(&[0]).map(str::from_utf8) else {
         return Ok(None);
     };
-    let (connection, credential) = (stream.guest.clone(), Credential::Password(user, password.to_owned()));
+    let (connection, credential) = (
+        stream.incoming_connection.clone(),
+        Credential::Password(user, password.to_owned()),
+    );
     Ok(connection.log_in(credential).await)
 }
 

@@ -323,7 +323,7 @@ fn check_partition(facts: &Facts, topic: &str, partition: &Partition) -> Option<
             ..new_finding(severity, kind, None, detail, step)
         })
     };
-    if let Some(trouble) = facts.disks.troubles.get(&name) {
+    if let Some(trouble) = facts.disks.faults.get(&name) {
         let kind = trouble.kind.to_string();
         let detail = format!("{kind}: {}", trouble.reason);
         let mut lacking = facts.status.iter().flat_map(|status| &status.lacking);
@@ -517,7 +517,7 @@ mod tests {
             kind: FaultKind::Damaged,
             reason: "byte 5".to_owned(),
         };
-        facts.disks.troubles.insert(("t".to_owned(), 4), trouble);
+        facts.disks.faults.insert(("t".to_owned(), 4), trouble);
         let refused = |code| ClientError::Refused {
             subject: "t-5".to_owned(),
             code,
@@ -645,7 +645,7 @@ mod tests {
                     kind: FaultKind::Unavailable,
                     reason: format!("open /d/{name}-{index}/0.log: Too many open files (os error 24)"),
                 };
-                facts.disks.troubles.insert((name.clone(), index), trouble);
+                facts.disks.faults.insert((name.clone(), index), trouble);
             }
             facts.topics.push(Topic { name, ..topic.clone() });
         }

@@ -311,7 +311,7 @@ impl Rows for BatchRows<'_> {
         match (how, &self.marker) {
             _ if self.turn.is_pinned() => Ok(self.turn.get(key)?),
             (_, Some(mark)) if is_mark => Ok(mark.clone()),
-            (Read::Along, _) => self.read_untracked(key),
+            (Read::Dependent, _) => self.read_untracked(key),
             (Read::Returned, _) if !self.tracks_all_reads => Ok(self.turn.get(key)?),
             _ if is_mark => Ok(self.marker.insert(self.turn.get_to_write(key)?).clone()),
             _ => self.read_tracked(key),

@@ -50,7 +50,7 @@ pub(crate) fn delete(rows: &mut dyn Rows, args: &[Bytes], out: &mut Replies) -> 
     let key = stored(&args[1], rows.escapes()).into_owned();
     let head = Some(layout::head(&key)).filter(|head| rows.takes_collections() && head.len() <= tables::MAX_KEY_BYTES);
     for key in [key].into_iter().chain(head) {
-        if rows.read(&key, Read::Along)?.is_some() {
+        if rows.read(&key, Read::Dependent)?.is_some() {
             rows.put(&key, None, None)?;
         }
     }

@@ -71,7 +71,7 @@ pub enum Read {
     /// A read that joins the read set: the batch is retried if the record changes before the commit.
     Rests,
     /// An untracked read of a record that only changes together with a record in the read set.
-    Along,
+    Dependent,
 }
 
 /// A database's records, addressed by their keys in the topic.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use schemas::registry::{ApiError, Change, Code, Need, Permissions};
-use weir_network::audit::{Act, Audit, Ending, Kind};
+use weir_network::audit::{AdminOperation, Audit, Ending, Kind};
 use weir_network::authentication::Caller;
 use weir_network::authorization::{Access, CLUSTER, Operation, ResourceType, STALE_ACLS};
 
@@ -38,14 +38,14 @@ impl RequestAuthorizer {
             return;
         };
         let resource = change.subject.as_ref().map(|subject| format!("Subject:{subject}"));
-        let act = Act {
+        let act = AdminOperation {
             what: change.what,
             resource: resource.as_deref().unwrap_or("Registry"),
             detail: None,
             client_id: None,
             ending,
         };
-        self.audit.act_as(Kind::Act, caller.info(), act);
+        self.audit.record_operation(Kind::AdminOperation, caller.info(), act);
     }
 
     fn is_allowed(&self, operation: Operation, topic: &str) -> bool {

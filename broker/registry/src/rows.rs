@@ -55,7 +55,7 @@ impl Schemas for Registry {
             cache = self.refresh_blocking().unwrap_or(cache);
         }
         let row = match decode(&cache) {
-            Err(ValueError::Unknown { .. }) => decode(&*self.refresh_blocking().map_err(SchemaError::Away)?),
+            Err(ValueError::Unknown { .. }) => decode(&*self.refresh_blocking().map_err(SchemaError::Unreachable)?),
             row => row,
         };
         row.map(Bytes::from).map_err(|error| match error {
@@ -147,7 +147,7 @@ impl Registry {
         };
         let subject = value_subject_name(&row.topic);
         Err(Error::invalid(match error {
-            ValueError::Misfit(..) => {
+            ValueError::Mismatch(..) => {
                 format!(
                     "{error}. That is the latest version of {subject}: change the row, or register a schema that it matches"
                 )

@@ -34,7 +34,7 @@ pub enum ValueRejection {
     /// The value at this index failed validation.
     Unfit(usize, ValueError),
     /// Validation is not possible right now, for this reason.
-    NotYet(String),
+    Deferred(String),
 }
 
 /// The schemas that values must match.
@@ -163,7 +163,7 @@ impl Registry {
                 // While the registry is unavailable, producers can keep using cached schemas.
                 Err(reason) => Some(validate(&cache))
                     .filter(|checked| !lacks_schema(checked))
-                    .ok_or(ValueRejection::NotYet(reason))?,
+                    .ok_or(ValueRejection::Deferred(reason))?,
             },
         };
         checked.map_err(|(index, error)| ValueRejection::Unfit(index, error))
@@ -205,7 +205,7 @@ impl Registry {
                 "{topic} accepts only values that match a schema (weir.schema.validation), and the row '{}' does not: {error}",
                 String::from_utf8_lossy(&writes[index].key)
             ))),
-            Ok(Err(ValueRejection::NotYet(reason))) => Err(model::Error::Unavailable(reason)),
+            Ok(Err(ValueRejection::Deferred(reason))) => Err(model::Error::Unavailable(reason)),
             Err(error) => Err(model::Error::Unavailable(error.message)),
         }
     }

@@ -38,7 +38,7 @@ fn local_addresses(host: &str) -> Vec<IpAddr> {
 
 pub(super) fn lock(config: &BrokerConfig) -> Result<DirLock, ServeError> {
     let path = config.data_dir.clone();
-    check_first(&RealDisk::to_read(1), &path, &config.further_dirs).map_err(StartError::from)?;
+    check_first(&RealDisk::to_read(1), &path, &config.secondary_dirs).map_err(StartError::from)?;
     make_dir(&path).map_err(|source| ServeError::DataDir {
         path: path.clone(),
         source,
@@ -75,7 +75,7 @@ fn filesystem_indexes(config: &BrokerConfig) -> Vec<usize> {
         })
     };
     std::iter::once(&config.data_dir)
-        .chain(&config.further_dirs)
+        .chain(&config.secondary_dirs)
         .map(number)
         .collect()
 }
@@ -86,7 +86,7 @@ fn check_key_location(config: &BrokerConfig) -> Result<(), KeyError> {
         return Ok(());
     };
     let has_key = |dir: &PathBuf| Some(file.canonicalize().ok()?.starts_with(dir.canonicalize().ok()?));
-    match config.further_dirs.iter().any(|dir| has_key(dir) == Some(true)) {
+    match config.secondary_dirs.iter().any(|dir| has_key(dir) == Some(true)) {
         true => Err(KeyError::InsideDataDir(file.clone())),
         false => Ok(()),
     }
@@ -130,7 +130,7 @@ pub(super) fn open_node(
         None => RealDisk::new(descriptors),
     };
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
-    let unmarked = lock_extra_dirs(config.further_dirs.iter().collect())?;
+    let unmarked = lock_extra_dirs(config.secondary_dirs.iter().collect())?;
     check_key_location(config)?;
     let disks = (0..count).map(|_| Arc::new(real()) as Arc<dyn Disk>).collect();
     let disks = encryption::for_disks(disks, &config.data_dir, config.encryption.as_ref())?;
@@ -152,7 +152,7 @@ pub(super) fn open_node(
     };
     let extra_disks = filesystems[1..].iter().map(|&number| disks[number].clone());
     let node = open.run_with(SecondaryDirs {
-        dirs: config.further_dirs.iter().cloned().zip(extra_disks).collect(),
+        dirs: config.secondary_dirs.iter().cloned().zip(extra_disks).collect(),
         cordoned: config.cordoned_at_start(),
         timeout_ms: config.settings().long("log.dir.failure.timeout.ms").unsigned_abs(),
     })?;

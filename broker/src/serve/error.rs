@@ -66,7 +66,7 @@ pub enum ServeError {
     Host(#[from] connection_quotas::UnknownHost),
     /// A listener's TLS or SASL settings are invalid.
     #[error(transparent)]
-    Entrance(#[from] AuthenticatorError),
+    Authentication(#[from] AuthenticatorError),
     /// The trace exporter cannot be started.
     #[error(transparent)]
     Traces(#[from] TraceError),

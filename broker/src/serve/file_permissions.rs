@@ -9,7 +9,7 @@ use weir_config::BrokerConfig;
 
 /// Leaves an additional directory alone until it is initialized, because its disk may not be mounted.
 pub(super) fn restrict_log_dirs(config: &BrokerConfig) {
-    let further = config.further_dirs.iter().filter(|dir| dir.join(META).exists());
+    let further = config.secondary_dirs.iter().filter(|dir| dir.join(META).exists());
     for dir in std::iter::once(&config.data_dir).chain(further) {
         if let Err(error) = node::restrict_permissions(dir) {
             let dir = dir.display();

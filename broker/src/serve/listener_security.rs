@@ -61,7 +61,7 @@ impl TlsKeys {
         let peer_tls = context.cluster.as_ref().and_then(|cluster| cluster.tls());
         let authenticators = Authenticators::new(all, peer_tls, credentials);
         authenticators.follow(config, context.config.clone()).await;
-        let _ = context.entrances.set(authenticators.clone());
+        let _ = context.listener_authenticators.set(authenticators.clone());
         metrics.register(limits);
         metrics.register(authenticators.clone());
         Ok(authenticators)

@@ -117,7 +117,7 @@ pub fn run(args: &ServeArgs) -> Result<(), ServeError> {
     process::init_memory_budgets(config.settings());
     process::raise_descriptor_limit();
     process::disable_huge_pages();
-    let workers = process::start_workers(config.cluster.is_some() || !config.further_dirs.is_empty())?;
+    let workers = process::start_workers(config.cluster.is_some() || !config.secondary_dirs.is_empty())?;
     process::release_memory_periodically(&workers);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(process::background_threads())

@@ -67,7 +67,7 @@ impl Readiness for NodeReadiness {
         for partition in topics.partitions().chain([&metadata]) {
             if let Some(PartitionFault { kind, reason }) = partition.fault() {
                 let (topic, partition) = (partition.topic.to_string(), partition.id.partition);
-                report.troubled.push(FaultyPartition {
+                report.faulty.push(FaultyPartition {
                     word: fault_label(kind),
                     topic,
                     partition,
@@ -76,7 +76,7 @@ impl Readiness for NodeReadiness {
             } else if has_leader(partition) {
                 continue;
             } else if tolerates_leaderless {
-                report.troubled.push(FaultyPartition {
+                report.faulty.push(FaultyPartition {
                     word: "leaderless",
                     topic: partition.topic.to_string(),
                     partition: partition.id.partition,
@@ -87,7 +87,7 @@ impl Readiness for NodeReadiness {
             }
         }
         for closed in self.tables.iter().flat_map(|tables| tables.closed()) {
-            report.troubled.push(FaultyPartition {
+            report.faulty.push(FaultyPartition {
                 word: "table_closed",
                 topic: closed.topic,
                 partition: closed.partition,
@@ -151,8 +151,8 @@ fn report_unready_coordinators<M: Machine>(report: &mut ReadinessReport, not_ser
                 let what = format!("the {} of {}-{partition} are being loaded", M::KEEPS, M::TOPIC);
                 report.waiting_for = Some(what);
             }
-            Service::Closed(_) if report.troubled.iter().any(is_listed) => {}
-            Service::Closed(reason) => report.troubled.push(FaultyPartition {
+            Service::Closed(_) if report.faulty.iter().any(is_listed) => {}
+            Service::Closed(reason) => report.faulty.push(FaultyPartition {
                 word: fault_label(FaultKind::Failed),
                 topic: M::TOPIC.to_owned(),
                 partition,

@@ -57,7 +57,7 @@ impl Tiering {
         let location = Location::open(&remote.store, REQUEST_OPTIONS)
             .map_err(|error| ServeError::RemoteStore(error.to_string()))?;
         let mut dirs = std::iter::once(&config.data_dir)
-            .chain(&config.further_dirs)
+            .chain(&config.secondary_dirs)
             .map(|dir| node::dirs::whole(dir));
         if let Some(folder) = &location.local
             && let Some(dir) = dirs.find(|dir| folder.starts_with(dir) || dir.starts_with(folder))

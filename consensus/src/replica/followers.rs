@@ -15,7 +15,7 @@ pub struct Follower {
     /// The highest index known to be replicated to the follower.
     pub matched: u64,
     /// Whether the follower has responded recently.
-    pub is_heard: bool,
+    pub is_responsive: bool,
 }
 
 impl Replica {
@@ -29,7 +29,7 @@ impl Replica {
         let statuses = followers.map(|(&member, progress)| Follower {
             member,
             matched: progress.matched,
-            is_heard: progress.recent_active,
+            is_responsive: progress.recent_active,
         });
         statuses.collect()
     }

@@ -26,8 +26,8 @@ pub enum MembershipChange {
     Enter(Vec<u64>),
     /// Leaves joint consensus, removing the outgoing voters.
     Leave,
-    /// Makes this member the only one (unclean recovery). Never proposed: see [`Replica::refound`].
-    Refound(u64),
+    /// Makes this member the only one (unclean recovery). Never proposed: see [`Replica::unclean_recovery_records`].
+    RecoverUnclean(u64),
 }
 
 impl std::fmt::Display for MembershipChange {
@@ -42,7 +42,7 @@ impl std::fmt::Display for MembershipChange {
                 Vec::from_iter(voters.iter().map(broker))
             ),
             Self::Leave => f.write_str("remove the outgoing voters"),
-            Self::Refound(member) => write!(f, "make broker {} the only member", broker(member)),
+            Self::RecoverUnclean(member) => write!(f, "make broker {} the only member", broker(member)),
         }
     }
 }
@@ -101,7 +101,7 @@ impl Replica {
         if let State::Up(core) = &mut self.state {
             core.check_can_change_membership()?;
             if let Some(reason) = validation_error(change, &core.node.store().conf_state) {
-                return Err(MembershipError::Misfit(reason));
+                return Err(MembershipError::Mismatch(reason));
             }
         }
         self.propose_change(change)
@@ -115,7 +115,7 @@ impl Replica {
             let members = &core.node.store().conf_state;
             let is_pair = members.voters.len() == 2 && members.voters_outgoing.is_empty();
             if !is_pair || !members.voters.contains(&voter) || voter == core.node.raft.id {
-                return Err(MembershipError::Misfit(
+                return Err(MembershipError::Mismatch(
                     "only the follower of two voters can be demoted",
                 ));
             }
@@ -261,15 +261,15 @@ fn validation_error(change: &MembershipChange, members: &ConfState) -> Option<&'
             Some("a new voter is not a member yet: add it as a learner first")
         }
         MembershipChange::Leave if !is_joint => Some("no change of voters is in progress"),
-        MembershipChange::Refound(_) => Some("unclean recovery is not allowed while the group has a leader"),
+        MembershipChange::RecoverUnclean(_) => Some("unclean recovery is not allowed while the group has a leader"),
         _ => None,
     }
 }
 
 /// Expands an unclean recovery into changes that Raft supports. Other changes are returned as they are.
 fn expand_unclean_recovery(change: &MembershipChange, members: &ConfState) -> Vec<MembershipChange> {
-    use MembershipChange::{Enter, Leave, Refound, RemoveLearner};
-    let Refound(only) = *change else {
+    use MembershipChange::{Enter, Leave, RecoverUnclean, RemoveLearner};
+    let RecoverUnclean(only) = *change else {
         return vec![change.clone()];
     };
     let mut steps = Vec::from_iter((!members.voters_outgoing.is_empty()).then_some(Leave));
@@ -300,7 +300,7 @@ fn to_conf_change(change: &MembershipChange, members: &ConfState) -> ConfChangeV
             new.chain(old).collect()
         }
         MembershipChange::Leave => Vec::new(),
-        MembershipChange::Refound(_) => unreachable!("an unclean recovery is expanded into other changes first"),
+        MembershipChange::RecoverUnclean(_) => unreachable!("an unclean recovery is expanded into other changes first"),
     };
     ConfChangeV2 {
         transition,
@@ -316,7 +316,7 @@ pub(super) fn strip_protobuf(entry: &mut Entry) {
     }
 }
 
-/// Format: tag u8 (1 `RemoveLearner`, 2 `AddLearner`, 3 `Enter`, 4 `Leave`, 5 `Refound`), then the member ids as
+/// Format: tag u8 (1 `RemoveLearner`, 2 `AddLearner`, 3 `Enter`, 4 `Leave`, 5 `RecoverUnclean`), then the member ids as
 /// big-endian u64.
 pub(super) fn encode(change: &MembershipChange) -> Vec<u8> {
     let (tag, members) = match change {
@@ -324,7 +324,7 @@ pub(super) fn encode(change: &MembershipChange) -> Vec<u8> {
         MembershipChange::AddLearner(id) => (2, std::slice::from_ref(id)),
         MembershipChange::Enter(voters) => (3, &voters[..]),
         MembershipChange::Leave => (4, &[][..]),
-        MembershipChange::Refound(id) => (5, std::slice::from_ref(id)),
+        MembershipChange::RecoverUnclean(id) => (5, std::slice::from_ref(id)),
     };
     let mut bytes = vec![tag];
     bytes.extend(members.iter().flat_map(|id| id.to_be_bytes()));
@@ -344,7 +344,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<MembershipChange> {
         (2, &[id]) => Some(MembershipChange::AddLearner(id)),
         (3, [_, ..]) => Some(MembershipChange::Enter(members)),
         (4, []) => Some(MembershipChange::Leave),
-        (5, &[id]) => Some(MembershipChange::Refound(id)),
+        (5, &[id]) => Some(MembershipChange::RecoverUnclean(id)),
         _ => None,
     }
 }
@@ -395,7 +395,7 @@ mod tests {
             MembershipChange::RemoveLearner(u64::MAX),
             MembershipChange::Enter(vec![1, 1 << 40]),
             MembershipChange::Leave,
-            MembershipChange::Refound(3),
+            MembershipChange::RecoverUnclean(3),
         ];
         for change in changes {
             let bytes = encode(&change);

@@ -35,7 +35,7 @@ impl Replica {
     /// Returns the journal records that make a replica, just opened from `state`, its group's only member in `term` or
     /// later. Append them in one write, sync, and reopen the replica. For a corrupt replica they only remove the other
     /// members, so that it can be repaired; call this again after the repair.
-    pub fn refound(self, state: &GroupState, member: u64, term: u64) -> Vec<Record> {
+    pub fn unclean_recovery_records(self, state: &GroupState, member: u64, term: u64) -> Vec<Record> {
         let (commit, applied) = state.checkpoint.as_ref().map_or((0, 0), |it| (it.commit, it.applied));
         let members = sole_voter(member);
         let members = match self.leadership.remote().get() {
@@ -59,7 +59,7 @@ impl Replica {
             term,
             next_offset: self.reader.end_offset(),
             kind: EntryKind::ConfChange,
-            payload: encode(&MembershipChange::Refound(member)).into(),
+            payload: encode(&MembershipChange::RecoverUnclean(member)).into(),
         };
         vec![
             Record::Member(member),

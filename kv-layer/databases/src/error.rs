@@ -21,7 +21,7 @@ pub enum Error {
     Wrong(String),
     /// A transient error: the database is unreachable or busy. An in-flight commit may have succeeded.
     #[error("{0}")]
-    Away(String),
+    Unreachable(String),
     /// Another writer changed the table's position or columns. Nothing was written.
     #[error("another export or follower has modified the table concurrently")]
     Overtaken,
@@ -86,7 +86,7 @@ impl Violation {
 impl From<sqlx::Error> for Error {
     fn from(problem: sqlx::Error) -> Self {
         match &problem {
-            sqlx::Error::Database(db) if db.code().as_deref() == Some(SQLITE_READONLY_ROLLBACK) => Error::Away(
+            sqlx::Error::Database(db) if db.code().as_deref() == Some(SQLITE_READONLY_ROLLBACK) => Error::Unreachable(
                 "a writer crashed during a transaction, and the next writer must roll it back: start one, or read the file once \
                  with sqlite3"
                     .to_owned(),
@@ -101,13 +101,13 @@ impl From<sqlx::Error> for Error {
                  ALTER ROLE ... SET",
                 describe(&**db)
             )),
-            sqlx::Error::Database(db) if is_transient(&**db) => Error::Away(describe(&**db)),
+            sqlx::Error::Database(db) if is_transient(&**db) => Error::Unreachable(describe(&**db)),
             sqlx::Error::Database(db) => match Violation::of(&**db) {
                 Some(violation) => violation.error(&describe(&**db)),
                 None => Error::Wrong(describe(&**db)),
             },
-            sqlx::Error::Io(problem) => Error::Away(format!("connection failed: {problem}")),
-            sqlx::Error::Protocol(_) | sqlx::Error::Tls(_) => Error::Away(sanitize_message(&problem.to_string())),
+            sqlx::Error::Io(problem) => Error::Unreachable(format!("connection failed: {problem}")),
+            sqlx::Error::Protocol(_) | sqlx::Error::Tls(_) => Error::Unreachable(sanitize_message(&problem.to_string())),
             sqlx::Error::Configuration(cause) if cause.to_string().contains("RSA") => {
                 Error::Wrong("this authentication method requires TLS: add ?sslmode=verify_identity to the URL".to_owned())
             }

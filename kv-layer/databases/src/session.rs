@@ -308,5 +308,5 @@ fn cell_from_bytes(bytes: Option<Vec<u8>>, is_bytes: bool) -> Cell {
 
 async fn with_timeout<T>(timeout: Duration, work: impl Future<Output = T>) -> Result<T> {
     let done = tokio::time::timeout(timeout, work).await;
-    done.map_err(|_| Error::Away(format!("no response within {} s", timeout.as_secs())))
+    done.map_err(|_| Error::Unreachable(format!("no response within {} s", timeout.as_secs())))
 }

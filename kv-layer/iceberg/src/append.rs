@@ -13,7 +13,7 @@ use model::columns::{self, Columns};
 use object_storage::Location;
 
 use crate::checkpoint::Checkpoint;
-use crate::rows::{self, Declared, Misfit, Row};
+use crate::rows::{self, Declared, Mismatch, Row};
 use crate::table::{Commit, Table};
 use crate::values::{Decoder, Values};
 use crate::{Catalog, Error, Result};
@@ -36,7 +36,7 @@ pub struct Options {
     /// Whether to continue if records were deleted from the log before they were exported.
     pub accepts_gaps: bool,
     /// Whether to continue if a value cannot be decoded, or does not fit its field's column.
-    pub accepts_misfits: bool,
+    pub accepts_mismatches: bool,
     /// The REST catalog to update after each commit.
     pub catalog: Option<Catalog>,
 }
@@ -58,7 +58,7 @@ pub struct Appended {
     /// Number of records appended.
     pub records: u64,
     /// Number of records with a field stored in `_rest`.
-    pub misfits: u64,
+    pub mismatches: u64,
     /// Number of records whose value could not be decoded into fields.
     pub opaque: u64,
     /// The added columns, each with its type.
@@ -161,7 +161,7 @@ impl Appender {
                     None => Ok(None),
                 };
                 let json = match json {
-                    Err(problem) if !self.options.accepts_misfits => {
+                    Err(problem) if !self.options.accepts_mismatches => {
                         let (topic, offset) = (&self.topic, record.offset);
                         bail!(
                             "cannot decode offset {offset} of {topic}-{partition}: {problem}\n  register its schema, add --values json \
@@ -204,13 +204,13 @@ impl Appender {
         schema.infer(rows.iter().filter_map(Row::json_fields));
         let file = rows::write(&schema, &rows)?;
         drop(rows);
-        if let Some(misfit) = file.misfit.as_ref().filter(|_| !self.options.accepts_misfits) {
+        if let Some(misfit) = file.misfit.as_ref().filter(|_| !self.options.accepts_mismatches) {
             return Err(misfit_error(&self.topic, misfit));
         }
         let appended = Appended {
             version: table.version() + 1,
             records: file.records,
-            misfits: file.rows_with_rest,
+            mismatches: file.rows_with_rest,
             opaque: file.opaque_rows,
             columns: schema.columns_added_since(known),
         };
@@ -252,8 +252,8 @@ impl Appender {
     }
 }
 
-fn misfit_error(topic: &str, misfit: &Misfit) -> Error {
-    let Misfit {
+fn misfit_error(topic: &str, misfit: &Mismatch) -> Error {
+    let Mismatch {
         position: (partition, offset),
         field,
         value,

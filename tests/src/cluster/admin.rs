@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use consensus::{FOUNDER, member_of};
 use node::metadata::Decision;
-use node::metadata::decide::{GivenUp, Registration, admit, give_up, reassign, register_broker};
+use node::metadata::decide::{Decommission, Registration, admit, decommission_dir, reassign, register_broker};
 use node::metadata::features::WEIR;
 use node::metadata::image::Partition as Assignment;
 use node::metadata::image::{Broker, CORDONED, Image, ResourceType};
@@ -102,8 +102,8 @@ impl World {
                 if lost > 0 && controller.decommission_error(id).is_none() {
                     let has_old_disk = |broker: &Broker| broker.directory.is_some_and(|known| known.id != directory);
                     _ = controller.propose(|image| match image.broker(id).is_some_and(has_old_disk) {
-                        true => give_up(image, id),
-                        false => Decision::without_records(GivenUp::Unknown),
+                        true => decommission_dir(image, id),
+                        false => Decision::without_records(Decommission::Unknown),
                     });
                 }
                 let admitted = controller.propose(|image| admit(image, id, directory));

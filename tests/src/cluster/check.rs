@@ -207,9 +207,12 @@ impl History {
             .lineages
             .entry((partition.id, partition.member()))
             .or_insert_with(|| {
-                let refounded = node.image().partition(partition.id).and_then(|known| known.refounded());
-                let own =
-                    refounded.filter(|it| consensus::epoch_of(it.member) <= consensus::epoch_of(partition.member()));
+                let last_recovery = node
+                    .image()
+                    .partition(partition.id)
+                    .and_then(|known| known.last_recovery());
+                let own = last_recovery
+                    .filter(|it| consensus::epoch_of(it.member) <= consensus::epoch_of(partition.member()));
                 (partition.id, own.map_or(0, |it| it.member))
             });
         let log = self.logs.entry(lineage).or_default();

@@ -121,7 +121,7 @@ impl World {
             self.disconnect((id, other));
             self.disconnect((other, id));
             if let Some(node) = self.member(other).node.clone() {
-                node.peer_died(id);
+                node.on_peer_exit(id);
             }
         }
     }

@@ -109,7 +109,7 @@ impl World {
             world.assignment(leader).is_some_and(|it| !it.is_changing())
         })?;
         self.run_until(self.now + 200)?;
-        let hand_over = [Frame::HandOver(partition.id, stale)];
+        let hand_over = [Frame::TransferLeadership(partition.id, stale)];
         self.with_node(leader, |node| node.receive_all(stale, hand_over.into_iter()))?;
         self.run_until(self.now + 1_500)?;
         let (id, partition) = self.await_leader(MOVED_TOPIC)?;
@@ -198,7 +198,7 @@ impl World {
         let controller = self.await_controller()?;
         let stale = if controller == 1 { 2 } else { 1 };
         let (leader, partition) = self.await_leader(topic)?;
-        let hand_over = [Frame::HandOver(partition.id, stale)];
+        let hand_over = [Frame::TransferLeadership(partition.id, stale)];
         self.with_node(leader, |node| node.receive_all(stale, hand_over.into_iter()))?;
         self.run_until(self.now + 300)?;
         for pair in [(controller, stale), (stale, controller)] {

@@ -77,7 +77,7 @@ impl TopicSettings for SimulatedSettings {
             },
             catch_up: CatchUpRules {
                 files_from_bytes: 5_000,
-                spared_ms: 500,
+                offline_grace_ms: 500,
             },
             ..metadata_partition()
         })

@@ -280,7 +280,7 @@ impl<S: Source> BackupRun<'_, S> {
                 self.store.put(&heartbeat_path(self.id), "").await
             };
             let renewal = tokio::time::timeout(HEARTBEAT_RENEWAL_TIMEOUT, renewal).await;
-            if let Err(error) = renewal.unwrap_or(Err(Error::GivenUp)) {
+            if let Err(error) = renewal.unwrap_or(Err(Error::Abandoned)) {
                 return error;
             }
         }
@@ -289,7 +289,7 @@ impl<S: Source> BackupRun<'_, S> {
     async fn check_heartbeat(&self) -> Result<(), Error> {
         match self.store.running_backups().await?.iter().any(|(id, _)| id == self.id) {
             true => Ok(()),
-            false => Err(Error::GivenUp),
+            false => Err(Error::Abandoned),
         }
     }
 

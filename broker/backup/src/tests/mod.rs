@@ -59,7 +59,7 @@ fn run_backups(rig: &Fixture, scenarios: Vec<Scenario>) -> Vec<CompletedBackup> 
                 began_ms,
                 taken_ms: taken.summary.taken_ms,
             }),
-            Err(Error::GivenUp) if kill_after.is_some() => {}
+            Err(Error::Abandoned) if kill_after.is_some() => {}
             Err(error) => panic!("{error}"),
         }
     }

@@ -220,7 +220,7 @@ impl SimCluster {
             state.step(step);
         }
         match &mut state.kill_after {
-            Some(0) => return Err(Error::GivenUp),
+            Some(0) => return Err(Error::Abandoned),
             Some(left) => *left -= 1,
             None => {}
         }

@@ -195,7 +195,7 @@ async fn describe(args: &ClusterCommandArgs) -> Result<(), ToolError> {
         level: feature.level,
     };
     let without_leader = partitions().filter(|it| it.leader.is_none()).count();
-    let out_of_service = disks.troubles.len();
+    let out_of_service = disks.faults.len();
     args.client.show(&ClusterDescription {
         cluster_id: info.id,
         controller: info.controller,

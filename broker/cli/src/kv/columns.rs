@@ -102,9 +102,9 @@ async fn attempt(args: &ColumnsArgs) -> Result<(), ToolError> {
         return show(columns, "sample", summary);
     }
     if args.check
-        && let Some(misfits) = rows.misfits(&Columns::default(), &current).await?
+        && let Some(mismatches) = rows.mismatches(&Columns::default(), &current).await?
     {
-        bail!("{misfits}");
+        bail!("{mismatches}");
     }
     let columns = args.edit(current.clone()).map_err(ToolError::failed)?;
     if args.strict && (columns.is_empty() || !rows.is_table()) {

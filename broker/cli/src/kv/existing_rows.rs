@@ -44,7 +44,7 @@ impl ExistingRows {
     }
 
     /// Describes the rows that do not fit what `after` adds to `before`, if there are any.
-    pub(crate) async fn misfits(&self, before: &Columns, after: &Columns) -> Result<Option<String>, ToolError> {
+    pub(crate) async fn mismatches(&self, before: &Columns, after: &Columns) -> Result<Option<String>, ToolError> {
         let Some(mut audit) = Audit::of_change(before, after) else {
             return Ok(None);
         };

@@ -203,7 +203,7 @@ async fn describe(
             bytes: disks.sizes.as_ref().and_then(|sizes| sizes.get(&key).copied()),
             tiers: remote.tiers(name, it.index).copied(),
             remote_error: remote.fault_of(name, it.index).map(|it| it.message.clone()),
-            trouble: disks.troubles.get(&key).map(|it| format!("{}: {}", it.kind, it.reason)),
+            trouble: disks.faults.get(&key).map(|it| format!("{}: {}", it.kind, it.reason)),
         }
     });
     Ok(TopicDetails {

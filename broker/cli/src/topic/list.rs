@@ -67,7 +67,7 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     let disks = cluster.disks().await?;
     cluster.retain_existing(&mut topics).await?;
     warn_missing_sizes(&disks, &args.client.output);
-    let troubles = &disks.troubles;
+    let faults = &disks.faults;
     let is_wanted = |name: &str| args.filter.as_ref().is_none_or(|text| name.contains(text.as_str()));
     topics.retain(|topic| (args.all || !topic.is_internal) && is_wanted(&topic.name));
     // A user without permission to describe log directories cannot get the tiered storage status either.
@@ -90,10 +90,10 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
             .filter(|it| {
                 it.leader.is_none()
                     || it.isr.len() < it.replicas.len()
-                    || troubles.contains_key(&(topic.name.clone(), it.index))
+                    || faults.contains_key(&(topic.name.clone(), it.index))
             })
             .count(),
-        out_of_service: troubles.keys().filter(|(name, _)| *name == topic.name).count(),
+        out_of_service: faults.keys().filter(|(name, _)| *name == topic.name).count(),
         internal: topic.is_internal,
         name: topic.name,
     });

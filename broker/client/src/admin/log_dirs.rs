@@ -25,7 +25,7 @@ pub struct Disks {
     /// The size in bytes of each partition's largest replica; `None` if any broker did not report sizes.
     pub sizes: Option<BTreeMap<TopicPartition, u64>>,
     /// Partitions that are offline on a broker (Weir only).
-    pub troubles: BTreeMap<TopicPartition, PartitionFault>,
+    pub faults: BTreeMap<TopicPartition, PartitionFault>,
     /// Brokers whose request failed, with the error.
     pub silent: Vec<(i32, ClientError)>,
     /// Whether the brokers are nodes of a Weir cluster, which report cluster status over HTTP.
@@ -95,7 +95,7 @@ impl Cluster {
             };
             let mut disks = Disks::default();
             response.results.iter().for_each(|dir| disks.add_dir(node.id, dir));
-            if let Some(trouble) = disks.troubles.remove(&(topic.to_owned(), index)) {
+            if let Some(trouble) = disks.faults.remove(&(topic.to_owned(), index)) {
                 return ClientError::OutOfService {
                     subject: subject.clone(),
                     trouble,
@@ -115,7 +115,7 @@ impl Cluster {
             .filter(|(topic, _)| topic == CONSUMER_OFFSETS_TOPIC)
             .count();
         let index = offsets_partition(group, i32::try_from(count).ok()?);
-        let trouble = disks.troubles.get(&(CONSUMER_OFFSETS_TOPIC.to_owned(), index))?;
+        let trouble = disks.faults.get(&(CONSUMER_OFFSETS_TOPIC.to_owned(), index))?;
         Some(ClientError::OutOfService {
             subject: format!("{subject} needs {CONSUMER_OFFSETS_TOPIC}-{index}, which"),
             trouble: trouble.clone(),
@@ -163,7 +163,7 @@ impl Disks {
             for partition in topic.partitions.iter().filter(|it| !it.is_future_key) {
                 let name = (topic.name.to_string(), partition.partition_index);
                 if let Some(trouble) = PartitionFault::from_tagged(&partition.unknown_tagged_fields) {
-                    self.troubles.insert(name.clone(), trouble);
+                    self.faults.insert(name.clone(), trouble);
                 }
                 if let Some(sizes) = &mut self.sizes {
                     let size = bytes(partition.partition_size).unwrap_or(0);

@@ -66,14 +66,14 @@ pub struct CatchUpRules {
     pub files_from_bytes: u64,
     /// How long compaction waits for an offline replica. After compaction, that replica would need a snapshot to catch
     /// up.
-    pub spared_ms: u64,
+    pub offline_grace_ms: u64,
 }
 
 impl CatchUpRules {
     /// For a log that is never sent as files.
     pub const BY_ENTRIES: Self = CatchUpRules {
         files_from_bytes: u64::MAX,
-        spared_ms: 0,
+        offline_grace_ms: 0,
     };
 }
 

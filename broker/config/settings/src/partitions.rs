@@ -195,7 +195,7 @@ fn settings_of(
             || node.settings().text(REPLICA_SELECTOR_PROPERTY).is_some(),
         catch_up: CatchUpRules {
             files_from_bytes: MIN_SNAPSHOT_TRANSFER_BYTES,
-            spared_ms: OFFLINE_GRACE_MS.min(unsigned(topic.max_compaction_lag_ms)),
+            offline_grace_ms: OFFLINE_GRACE_MS.min(unsigned(topic.max_compaction_lag_ms)),
         },
     }
 }

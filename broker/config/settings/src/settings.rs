@@ -155,7 +155,7 @@ impl Settings {
     }
 
     /// Warnings about values that were overridden at startup.
-    pub fn remarks(&self) -> &[String] {
+    pub fn override_warnings(&self) -> &[String] {
         &self.warnings
     }
 

@@ -202,7 +202,7 @@ fn warns_about_duplicate_property_with_different_value() {
 fn cordoned_dirs_must_be_in_log_dirs() {
     let several = broker(&[("log.dirs", "/a, /b,/c"), ("cordoned.log.dirs", "/b/")]);
     assert_eq!(several.data_dir, PathBuf::from("/a"));
-    assert_eq!(several.further_dirs, ["/b", "/c"].map(PathBuf::from));
+    assert_eq!(several.secondary_dirs, ["/b", "/c"].map(PathBuf::from));
     assert_eq!(several.cordoned_at_start(), ["/b/"]);
     assert_eq!(
         ["", "*", "/c, /a"].map(|it| several.refuse_cordon(it)),

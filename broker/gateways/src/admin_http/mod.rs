@@ -38,7 +38,7 @@ pub trait Readiness: Send + Sync + 'static {
 pub struct ReadinessReport {
     /// The reason why the node is not ready, or `None` if it is ready.
     pub waiting_for: Option<String>,
-    pub troubled: Vec<FaultyPartition>,
+    pub faulty: Vec<FaultyPartition>,
 }
 
 /// A partition that rejects some or all requests because of a fault.
@@ -58,7 +58,7 @@ impl fmt::Display for ReadinessReport {
             None => writeln!(f, "ready")?,
             Some(what) => writeln!(f, "not ready: {what}")?,
         }
-        for it in &self.troubled {
+        for it in &self.faulty {
             writeln!(f, "{} {}-{}: {}", it.word, it.topic, it.partition, it.reason)?;
         }
         Ok(())
@@ -106,7 +106,7 @@ pub async fn serve_unready(
         let waiting_for = reason.borrow().clone();
         let report = ReadinessReport {
             waiting_for,
-            troubled: Vec::new(),
+            faulty: Vec::new(),
         };
         (StatusCode::SERVICE_UNAVAILABLE, CLOSE, report.to_string()).into_response()
     }

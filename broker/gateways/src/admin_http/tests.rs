@@ -56,7 +56,7 @@ async fn serves_probes_and_metrics() {
     };
     *switch.0.lock() = ReadinessReport {
         waiting_for: Some("recovery".into()),
-        troubled: vec![partition],
+        faulty: vec![partition],
     };
     let ready = get("/readyz").await;
     assert!(ready.starts_with("HTTP/1.1 503"), "{ready}");

@@ -87,7 +87,7 @@ async fn collect(
             Some(appended.max(0) as f64 / previous.taken_at.elapsed().as_secs_f64())
         });
         let impaired = topic.partitions.iter().filter(|it| {
-            let has_trouble = facts.disks.troubles.contains_key(&(topic.name.clone(), it.index));
+            let has_trouble = facts.disks.faults.contains_key(&(topic.name.clone(), it.index));
             it.leader.is_none() || it.isr.len() < it.replicas.len() || has_trouble
         });
         let sizes = facts.disks.sizes.as_ref();

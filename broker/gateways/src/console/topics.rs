@@ -74,7 +74,7 @@ pub(super) async fn get(request: &ConsoleRequest, params: &Params) -> Result<Val
             "bytes": disks.and_then(|disks| disks.sizes.as_ref()?.get(&key)),
             "tiers": remote.and_then(|remote| remote.tiers(name, it.index)),
             "remote_error": remote.and_then(|remote| remote.fault_of(name, it.index)).map(|it| &it.message),
-            "trouble": disks.and_then(|disks| disks.troubles.get(&key)).map(|it| format!("{}: {}", it.kind, it.reason)),
+            "trouble": disks.and_then(|disks| disks.faults.get(&key)).map(|it| format!("{}: {}", it.kind, it.reason)),
         })
     });
     let settings = match params.has("settings") {

@@ -67,8 +67,8 @@ async fn serve(service: Arc<TableService>, stream: HandedOver, control: Arc<Cont
     let channel = Arc::new(Channel {
         service,
         client: ClientConnection::new(&stream),
-        login: Login::new(stream.guest.clone()).into(),
-        login_state: LoginState::new(!stream.guest.requires_login()),
+        login: Login::new(stream.incoming_connection.clone()).into(),
+        login_state: LoginState::new(!stream.incoming_connection.requires_login()),
         calls: watch::Sender::new(0),
         resets: Mutex::new((0, Instant::now())),
         reset_limit_exceeded: Notify::new(),
@@ -99,7 +99,7 @@ async fn serve(service: Arc<TableService>, stream: HandedOver, control: Arc<Cont
             return;
         }
         () = channel.reset_limit_exceeded.notified() => return tracing::debug!("gRPC connection closed: the client cancels too many calls"),
-        () = wait_for_control(&control, |order| !matches!(order, Order::GoOn)) => {}
+        () = wait_for_control(&control, |order| !matches!(order, Order::Continue)) => {}
         () = channel.wait_until_idle(idle) => {}
     }
     // Graceful shutdown: streams end with a status, unary calls complete, and new calls need another connection.

@@ -48,7 +48,7 @@ impl ClientConnection {
             address: stream.address,
             memory: stream.memory.clone(),
             responses: ResponseShare::new(stream.memory.answers.clone(), stream.address).room(),
-            throttle: stream.toll.clone(),
+            throttle: stream.byte_throttle.clone(),
             closing: watch::Sender::new(false),
             body_timeout: stream.limits.frame_timeout,
         }

@@ -120,7 +120,7 @@ impl ProtocolHandler for Http {
             let session = Session {
                 gateway,
                 client: Arc::new(ClientConnection::new(&stream)),
-                login: Login::new(stream.guest.clone()),
+                login: Login::new(stream.incoming_connection.clone()),
                 control,
             };
             let service = service_fn(|request| async { Ok::<_, Infallible>(session.respond(request).await) });
@@ -131,7 +131,7 @@ impl ProtocolHandler for Http {
             let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
             let ended = std::future::poll_fn(|cx| {
                 match session.control.order(cx) {
-                    Order::GoOn => {}
+                    Order::Continue => {}
                     Order::Drain => {
                         // A watch would never end by itself.
                         session.client.closing.send_replace(true);

@@ -92,15 +92,20 @@ impl Connection {
     fn new(inner: Arc<GatewayState>, stream: HandedOver) -> Self {
         let id = inner.next_id.fetch_add(1, Relaxed);
         let mut client = Client::new(id, stream.address, "0".to_owned());
-        client.details.port = stream.guest.info().peer.port();
-        client.details.local = Some(stream.guest.info().local);
+        client.details.port = stream.incoming_connection.info().peer.port();
+        client.details.local = Some(stream.incoming_connection.info().local);
         client.details.connected_at = Some(std::time::Instant::now());
         let response_memory = ResponseShare::new(stream.memory.answers.clone(), stream.address);
-        let mut runner = Runner::new(inner, client, stream.guest.implicit_caller(), stream.toll.clone());
+        let mut runner = Runner::new(
+            inner,
+            client,
+            stream.incoming_connection.implicit_caller(),
+            stream.byte_throttle.clone(),
+        );
         runner.responses = Some(response_memory.room());
         runner.update_client_list(false);
         Connection {
-            access: AccessControl::new(&stream.guest, &runner.inner.authorizer),
+            access: AccessControl::new(&stream.incoming_connection, &runner.inner.authorizer),
             response_memory,
             runner,
             stream,
@@ -258,7 +263,7 @@ impl Connection {
                 }
             }
             match control.order(cx) {
-                Order::GoOn => retry.as_mut().poll(cx).map(Ok),
+                Order::Continue => retry.as_mut().poll(cx).map(Ok),
                 _ => Poll::Ready(Err(CloseReason::Stopped)),
             }
         })
@@ -269,12 +274,14 @@ impl Connection {
     async fn throttle(&mut self, control: &Control) {
         let info = match &self.access {
             Some(access) => access.caller().map(Caller::info),
-            None => Some(&**self.stream.guest.info()),
+            None => Some(&**self.stream.incoming_connection.info()),
         };
         match info {
             // Records the usage without sleeping, because the connection holds memory that others need.
-            Some(info) if self.request_memory.is_some() => _ = self.stream.toll.pause(info.identity(), "redis"),
-            Some(info) => self.stream.toll.pay(info.identity(), "redis", control).await,
+            Some(info) if self.request_memory.is_some() => {
+                _ = self.stream.byte_throttle.pause(info.identity(), "redis")
+            }
+            Some(info) => self.stream.byte_throttle.pay(info.identity(), "redis", control).await,
             None => {}
         }
     }
@@ -317,7 +324,7 @@ impl Connection {
             if let Poll::Ready(read) = pin!(stream.read_buf(buffer)).poll(cx) {
                 return Poll::Ready(read.map(Some).map_err(CloseReason::from));
             }
-            if control.order(cx) != Order::GoOn {
+            if control.order(cx) != Order::Continue {
                 return Poll::Ready(Err(CloseReason::Stopped));
             }
             if notified
@@ -395,7 +402,7 @@ impl Connection {
         let Connection { stream, buffer, .. } = self;
         let mut discarded = 0;
         let drain = poll_fn(|cx| {
-            while discarded < max_bytes && control.order(cx) == Order::GoOn {
+            while discarded < max_bytes && control.order(cx) == Order::Continue {
                 buffer.clear();
                 buffer.reserve(READ_BYTES);
                 match pin!(stream.read_buf(buffer)).poll(cx) {

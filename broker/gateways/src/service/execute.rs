@@ -175,7 +175,7 @@ impl TableService {
         let declared = Arc::new(DeclaredIndexes::new(
             table.given.as_ref().and_then(|id| id.parse().ok()),
         ));
-        Ok((topic.with_given(declared.clone()), Some(declared)))
+        Ok((topic.with_declared_indexes(declared.clone()), Some(declared)))
     }
 
     async fn commit(

@@ -96,7 +96,11 @@ impl Sql {
         settings: &[(String, String)],
         control: Arc<Control>,
     ) {
-        let source = CallerCatalog::new(self.topics.clone(), caller, Some((stream.toll.clone(), control)));
+        let source = CallerCatalog::new(
+            self.topics.clone(),
+            caller,
+            Some((stream.byte_throttle.clone(), control)),
+        );
         let idle = stream.limits.idle_timeout;
         sql::postgres::serve(&self.engine, stream, Arc::new(source), settings, idle).await;
     }

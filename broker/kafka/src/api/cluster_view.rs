@@ -35,7 +35,7 @@ pub(super) fn with_cluster_view<R>(context: &Context, request: &Request, describ
         image: &image,
         topics: context.node.topics().load_full(),
         node_id: config.node_id,
-        misdirected: &request.connection.astray,
+        misdirected: &request.connection.misdirected_requests,
         cluster: context.cluster.as_deref(),
         stopped: (image.brokers().map(|broker| broker.id))
             .filter(|id| context.cluster.as_ref().is_some_and(|cluster| cluster.has_left(*id)))

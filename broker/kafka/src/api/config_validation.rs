@@ -246,7 +246,7 @@ impl ConfigChange {
     /// The values added to this broker's `cordoned.log.dirs`, if it has several log directories.
     fn cordoned_dir_values(&self, context: &Context) -> impl Iterator<Item = &str> + use<'_> {
         let config = context.config.load();
-        let (node_id, has_several) = (config.node_id, !config.further_dirs.is_empty());
+        let (node_id, has_several) = (config.node_id, !config.secondary_dirs.is_empty());
         let is_own = move |it: &&Resource| {
             has_several && it.kind == ResourceType::Broker.code() && it.name.parse() == Ok(node_id)
         };
@@ -281,7 +281,7 @@ impl ConfigChange {
         let (_, broker) = self.listener_changes().next()?;
         let overrides = broker.apply_to_overrides(overrides, |name| current.settings().list(name));
         let updated = current.with_dynamic(image.overrides(ResourceType::Broker, ""), &overrides);
-        let checked = context.entrances.get()?.check(&current, &updated.ok()?);
+        let checked = context.listener_authenticators.get()?.check(&current, &updated.ok()?);
         checked.err().map(|error| error.to_string())
     }
 

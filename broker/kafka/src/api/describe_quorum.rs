@@ -65,7 +65,7 @@ fn describe(context: &Context, listener: &str) -> DescribeQuorumResponse {
             .with_replica_id(BrokerId(member.node_id))
             .with_replica_directory_id(directory.map_or(Uuid::nil(), |directory| directory.id))
             .with_log_end_offset(member.end)
-            .with_last_fetch_timestamp(member.heard_ms)
+            .with_last_fetch_timestamp(member.last_contact_ms)
             .with_last_caught_up_timestamp(member.full_ms)
     };
     let (voters, observers): (Vec<_>, Vec<_>) = context.node.metadata_quorum().into_iter().partition(|it| it.votes);

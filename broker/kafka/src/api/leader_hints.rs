@@ -41,9 +41,10 @@ pub(super) fn hint(
         TopicKey::Name(name) => context.node.image().topic(name)?.id,
         TopicKey::Id(id) => id,
     };
-    let ignores_hints = connection
-        .astray
-        .note(GroupId { topic_id, partition }, leader.epoch, Instant::now());
+    let ignores_hints =
+        connection
+            .misdirected_requests
+            .note(GroupId { topic_id, partition }, leader.epoch, Instant::now());
     (!ignores_hints).then_some(leader)
 }
 

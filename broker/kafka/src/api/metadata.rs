@@ -14,7 +14,7 @@ use kafka_protocol::messages::{ApiKey, MetadataRequest, MetadataResponse};
 use node::Partition;
 use security::acl::ResourceType;
 use uuid::Uuid;
-use weir_network::audit::{Act, Ending, Kind};
+use weir_network::audit::{AdminOperation, Ending, Kind};
 use weir_network::connection::{Outcome, Request};
 
 use super::guard::Authorizer;
@@ -84,14 +84,16 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 /// Audits the topics that were auto-created, or whose creation may still complete.
 fn audit_created(context: &Context, request: &Request, created: &[CreatedTopic], is_applied: bool) {
     for topic in created.iter().filter(|topic| topic.result.is_ok()) {
-        let act = Act {
+        let act = AdminOperation {
             what: request.header.api.name,
             resource: &format!("Topic:{}", topic.name),
             detail: Some("auto-created"),
             client_id: request.header.client_id.as_deref(),
             ending: if is_applied { Ending::Done } else { Ending::Unknown },
         };
-        context.audit.act_as(Kind::Act, &request.connection, act);
+        context
+            .audit
+            .record_operation(Kind::AdminOperation, &request.connection, act);
     }
 }
 

@@ -262,7 +262,7 @@ pub struct Context {
     /// The connections to other nodes. `None` on a standalone broker.
     pub cluster: Option<Arc<Cluster>>,
     /// The listeners' TLS and SASL authenticators. Set during startup.
-    pub entrances: OnceLock<Arc<Authenticators>>,
+    pub listener_authenticators: OnceLock<Arc<Authenticators>>,
     /// The schema registry. Set during startup.
     pub registry: OnceLock<Arc<Registry>>,
     /// The cluster links. Set after they have started.
@@ -327,7 +327,7 @@ impl Context {
             rejected_records: Arc::default(),
             loggers: Loggers::default(),
             cluster: None,
-            entrances: OnceLock::new(),
+            listener_authenticators: OnceLock::new(),
             registry: OnceLock::new(),
             links: OnceLock::new(),
             stalls: ArcSwap::default(),

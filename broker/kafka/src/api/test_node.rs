@@ -249,7 +249,7 @@ fn connection(listener: &str) -> Arc<ConnectionInfo> {
         software: Default::default(),
         shown: Default::default(),
         sequence: Default::default(),
-        astray: Default::default(),
+        misdirected_requests: Default::default(),
         mute_request: Default::default(),
     })
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use kafka_protocol::protocol::Encodable;
-use node::metadata::decide::{GivenUp, give_up};
+use node::metadata::decide::{Decommission, decommission_dir};
 use weir_network::connection::{Outcome, Request};
 
 use super::metadata_change::{DEFAULT_TIMEOUT, propose};
@@ -29,10 +29,10 @@ pub(super) fn unregister<R: ErrorFields + Encodable + 'static>(
     let change = propose(context, &request, |decide| match refusal {
         Some(refusal) => Decision::without_records(Err(ApiError::from(refusal))),
         None => {
-            let decision = give_up(decide.image, node_id);
+            let decision = decommission_dir(decide.image, node_id);
             let response = match decision.response {
-                GivenUp::Left | GivenUp::ToBeReplaced => Ok(()),
-                GivenUp::Unknown => Err(ApiError::new(
+                Decommission::Left | Decommission::ToBeReplaced => Ok(()),
+                Decommission::Unknown => Err(ApiError::new(
                     ResponseError::BrokerIdNotRegistered,
                     format!("Broker ID {node_id} is not currently registered."),
                 )),

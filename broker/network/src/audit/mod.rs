@@ -34,7 +34,7 @@ pub struct Audit {
 
 /// An admin operation to record.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Act<'a> {
+pub struct AdminOperation<'a> {
     /// The Kafka API, or the equivalent operation of another protocol.
     pub what: &'a str,
     /// Resource type and name, such as `Topic:orders`.
@@ -83,7 +83,7 @@ impl Audit {
     }
 
     /// Records an admin operation. `kind` applies only if the operation succeeded, fully or partly.
-    pub fn act_as(&self, kind: Kind, connection: &ConnectionInfo, act: Act<'_>) {
+    pub fn record_operation(&self, kind: Kind, connection: &ConnectionInfo, act: AdminOperation<'_>) {
         let (kind, outcome, error) = match act.ending {
             Ending::Done => (kind, "done", None),
             Ending::Partly(error) => (kind, "partly", Some(error)),

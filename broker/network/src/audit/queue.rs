@@ -14,7 +14,7 @@ const TOKENS_PER_LINE: u64 = 1_000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// A successful admin operation.
-    Act,
+    AdminOperation,
     /// An offset commit from outside a group. Consumers with manually assigned partitions send these constantly.
     Commit,
     /// A failed admin operation.
@@ -29,7 +29,7 @@ pub enum Kind {
 
 impl Kind {
     pub const ALL: [Kind; 6] = [
-        Kind::Act,
+        Kind::AdminOperation,
         Kind::Commit,
         Kind::Failure,
         Kind::Unfinished,
@@ -45,7 +45,7 @@ impl Kind {
     /// The value of a line's `event` field.
     pub(super) fn event(self) -> &'static str {
         match self {
-            Kind::Act | Kind::Commit | Kind::Failure | Kind::Unfinished => "act",
+            Kind::AdminOperation | Kind::Commit | Kind::Failure | Kind::Unfinished => "act",
             Kind::Refusal => "refused",
             Kind::Login => "login_refused",
         }
@@ -54,7 +54,7 @@ impl Kind {
     /// Maximum burst and queue length, in lines. Admin operations get 10,000, the most metadata records that one
     /// request can create.
     pub(super) fn capacity(self) -> u64 {
-        if self == Kind::Act { 10_000 } else { 1_000 }
+        if self == Kind::AdminOperation { 10_000 } else { 1_000 }
     }
 }
 

@@ -15,11 +15,11 @@ fn audit(target: Option<AuditTarget>) -> Audit {
     Audit::new(&config, Arc::new(SystemClock::default()))
 }
 
-fn act<'a>(what: &'a str, resource: &'a str) -> Act<'a> {
-    Act {
+fn act<'a>(what: &'a str, resource: &'a str) -> AdminOperation<'a> {
+    AdminOperation {
         what,
         resource,
-        ..Act::default()
+        ..AdminOperation::default()
     }
 }
 
@@ -40,9 +40,9 @@ fn take_all(audit: &Audit) -> Vec<Value> {
 #[test]
 fn denial_flood_is_counted_and_does_not_displace_admin_events() {
     let (audit, client) = (audit(Some(AuditTarget::Log)), connection(Identity::anonymous()));
-    let failed = Act {
+    let failed = AdminOperation {
         ending: Ending::Failed("no"),
-        ..Act::default()
+        ..AdminOperation::default()
     };
     for _ in 0..5_000 {
         audit.refused(
@@ -53,9 +53,9 @@ fn denial_flood_is_counted_and_does_not_displace_admin_events() {
             Verdict::NotAllowed,
         );
         audit.login_refused(&client, Some("mallory"), "wrong password");
-        audit.act_as(Kind::Act, &client, failed);
+        audit.record_operation(Kind::AdminOperation, &client, failed);
     }
-    audit.act_as(Kind::Act, &client, act("DeleteTopics", "Topic:orders"));
+    audit.record_operation(Kind::AdminOperation, &client, act("DeleteTopics", "Topic:orders"));
     let lines = take_all(&audit);
     assert_eq!(lines.len(), 3 * 1_000 + 1 + 3);
     let act = &lines[3_000];
@@ -85,7 +85,11 @@ fn records_nothing_for_peer_nodes_or_when_disabled() {
         (None, Identity::anonymous()),
     ] {
         let audit = audit(target);
-        audit.act_as(Kind::Act, &connection(identity), act("CreateTopics", "Topic:t"));
+        audit.record_operation(
+            Kind::AdminOperation,
+            &connection(identity),
+            act("CreateTopics", "Topic:t"),
+        );
         assert!(take_all(&audit).is_empty());
     }
 }

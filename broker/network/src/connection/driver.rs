@@ -137,7 +137,7 @@ const STATE_ABORT: u8 = 2;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Order {
     /// Keep running.
-    GoOn,
+    Continue,
     /// Stop reading requests, and finish those in flight.
     Drain,
     /// Close immediately.
@@ -156,7 +156,7 @@ impl Control {
     pub fn order(&self, cx: &mut Context<'_>) -> Order {
         self.waker.register(cx.waker());
         match self.state.load(SeqCst) {
-            STATE_RUN => Order::GoOn,
+            STATE_RUN => Order::Continue,
             STATE_DRAIN => Order::Drain,
             _ => Order::Abort,
         }
@@ -165,7 +165,7 @@ impl Control {
     /// Completes when the connection is told to drain or abort.
     pub(crate) fn stopped(&self) -> impl Future<Output = ()> {
         poll_fn(|cx| match self.order(cx) {
-            Order::GoOn => Poll::Pending,
+            Order::Continue => Poll::Pending,
             Order::Drain | Order::Abort => Poll::Ready(()),
         })
     }
@@ -308,8 +308,8 @@ impl<S: Service> Connection<S> {
         let (shared, buffered) = (self.shared, self.frames.into_buffer());
         let network = &shared.metrics.network;
         HandedOver {
-            toll: Arc::new(ByteThrottle::new(shared.doors.quotas.get().cloned(), buffered.len())),
-            guest: self.incoming,
+            byte_throttle: Arc::new(ByteThrottle::new(shared.doors.quotas.get().cloned(), buffered.len())),
+            incoming_connection: self.incoming,
             address: self.address,
             memory: SharedMemory {
                 requests: shared.budget.clone(),

@@ -72,13 +72,13 @@ impl ProtocolHandlers {
 /// A connection passed to another protocol, with the bytes already read.
 pub struct HandedOver {
     /// The authentication state. The handler must require a login if the listener does.
-    pub guest: IncomingConnection,
+    pub incoming_connection: IncomingConnection,
     /// The client's IP address.
     pub address: IpAddr,
     pub memory: SharedMemory,
     pub limits: Limits,
     /// Counts bytes for quotas. The handler applies the throttle before each request.
-    pub toll: Arc<ByteThrottle>,
+    pub byte_throttle: Arc<ByteThrottle>,
     pub(super) buffered: BytesMut,
     pub(super) stream: Stream,
     pub(super) bytes_in: Counter,
@@ -129,7 +129,7 @@ impl AsyncRead for HandedOver {
         let received = buffer.filled().len() - before;
         if received > 0 {
             self.bytes_in.increment(received as u64);
-            self.toll.record_received(received);
+            self.byte_throttle.record_received(received);
         }
         polled
     }
@@ -140,7 +140,7 @@ impl AsyncWrite for HandedOver {
         let polled = Pin::new(&mut self.stream).poll_write(cx, bytes);
         if let Poll::Ready(Ok(written)) = polled {
             self.bytes_out.increment(written as u64);
-            self.toll.record_sent(written);
+            self.byte_throttle.record_sent(written);
         }
         self.with_timeout(polled, cx)
     }

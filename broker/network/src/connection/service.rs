@@ -140,7 +140,7 @@ pub struct ConnectionInfo {
     /// The outcomes of recent idempotent batches.
     pub sequence: Sequence,
     /// The partitions for which the client was redirected to another broker.
-    pub astray: MisdirectedRequests,
+    pub misdirected_requests: MisdirectedRequests,
     /// The pending quota throttle.
     pub mute_request: MuteRequest,
 }
@@ -155,7 +155,7 @@ impl ConnectionInfo {
             shown: OnceLock::new(),
             software: OnceLock::new(),
             sequence: Sequence::default(),
-            astray: MisdirectedRequests::default(),
+            misdirected_requests: MisdirectedRequests::default(),
             mute_request: MuteRequest::default(),
         }
     }

@@ -35,7 +35,7 @@ pub(super) enum PeerRequest {
         endpoints: Vec<Endpoint>,
         rack: Option<String>,
         /// Number of additional log directories.
-        further_dirs: u32,
+        secondary_dirs: u32,
         settings: DeclaredSettings,
     },
     /// Asks the controller for a block of producer ids.

@@ -65,7 +65,7 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
                     .replace(incarnation)
                     .is_some_and(|last_seen| last_seen != incarnation)
                 {
-                    node.peer_died(peer);
+                    node.on_peer_exit(peer);
                 }
                 fast_retries = 0;
                 let started = Instant::now();
@@ -121,7 +121,7 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
                     }
                 }
                 cluster.record_exit(node, peer, incarnation);
-                node.peer_died(peer);
+                node.on_peer_exit(peer);
             }
             // An exiting process still accepts connections and then drops them.
             Err(error) if !is_timeout(&error) && last_seen.is_some() && fast_retries < MAX_FAST_RETRIES => {

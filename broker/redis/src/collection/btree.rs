@@ -58,7 +58,7 @@ impl Pages {
         let page = match self.dirty.get(&item.page) {
             Some(page) => page.as_ref().map(Cow::Borrowed),
             None => {
-                let row = rows.read(&layout::page_key(&self.id, item.page), Read::Along)?;
+                let row = rows.read(&layout::page_key(&self.id, item.page), Read::Dependent)?;
                 row.and_then(|row| Page::decode(row.value)).map(Cow::Owned)
             }
         };

@@ -38,7 +38,7 @@ impl Collection {
 
     /// Moves a collection to a new id, which leaves all its present records to the sweeper. Does nothing if no head has the id.
     pub(crate) fn move_to_new_id(rows: &mut dyn Rows, id: &Id) -> Done {
-        let Some(owner) = rows.read(&layout::owner_record_key(id), Read::Along)? else {
+        let Some(owner) = rows.read(&layout::owner_record_key(id), Read::Dependent)? else {
             return Ok(());
         };
         match rows.read(&owner.value, Read::Rests)? {

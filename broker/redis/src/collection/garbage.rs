@@ -23,10 +23,10 @@ const MAX_DELETE_INLINE: u64 = 512;
 
 /// Deletes about `limit` records that were trimmed off a collection. Returns how many it has deleted; 0 if none were left.
 pub fn collect_garbage(rows: &mut dyn Rows, id: &Id, limit: usize) -> Result<usize, Halt> {
-    let Some(owner) = rows.read(&layout::owner_record_key(id), Read::Along)? else {
+    let Some(owner) = rows.read(&layout::owner_record_key(id), Read::Dependent)? else {
         return Ok(0);
     };
-    let mut head = rows.read(&owner.value, Read::Along)?;
+    let mut head = rows.read(&owner.value, Read::Dependent)?;
     // Add the head to the read set, except for a list: a list never reuses an element's key, so concurrent writes do
     // not matter.
     if head
@@ -72,7 +72,7 @@ impl Collection {
     pub(super) fn has_garbage(&mut self, rows: &mut dyn Rows) -> Result<bool, Halt> {
         if self.has_garbage.is_none() {
             self.has_garbage = Some(
-                rows.read(&layout::garbage_list_key(&self.pages.id), Read::Along)?
+                rows.read(&layout::garbage_list_key(&self.pages.id), Read::Dependent)?
                     .is_some(),
             );
         }
@@ -98,7 +98,10 @@ impl Collection {
             && let Some(number) = pages.pop()
         {
             let key = layout::page_key(&self.pages.id, number);
-            match rows.read(&key, Read::Along)?.and_then(|row| Page::decode(row.value)) {
+            match rows
+                .read(&key, Read::Dependent)?
+                .and_then(|row| Page::decode(row.value))
+            {
                 Some(page) if page.height > 0 => pages.extend(page.items.iter().map(|item| item.page)),
                 Some(leaf) => deleted += self.delete_elements(rows, &leaf)?,
                 None => {}
@@ -120,7 +123,7 @@ impl Collection {
         for entry in leaf.items.iter().map(|item| &item.first) {
             let key = self.element_key(entry);
             let has_score = |row: tables::Row| sequence_or_score(&row.value) == sequence_or_score(entry);
-            let is_replaced = self.kind == Kind::Sorted && !rows.read(&key, Read::Along)?.is_some_and(has_score);
+            let is_replaced = self.kind == Kind::Sorted && !rows.read(&key, Read::Dependent)?.is_some_and(has_score);
             if is_replaced || may_be_live && self.has_entry_in(rows, entry, entry)? {
                 continue;
             }

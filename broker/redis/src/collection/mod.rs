@@ -78,7 +78,7 @@ pub fn is_abandoned(rows: &mut dyn Rows, id: &Id) -> Result<bool, Halt> {
     };
     // Checks both the committed and the latest head. The head stays out of the read set: its key may have been reused
     // and be written often.
-    for mode in [Read::Returned, Read::Along] {
+    for mode in [Read::Returned, Read::Dependent] {
         // Keeps collections written by a later release or by an import in progress (see `import_order`).
         let is_owner = |head: Row| !head.value.starts_with(&[VERSION]) || head.value.get(2..18) == Some(id);
         if rows.read(&owner.value, mode)?.is_some_and(is_owner) {
@@ -297,7 +297,10 @@ impl Collection {
 
     /// Reads an entry's value without charging it to the memory budget. The caller must not hold on to it.
     pub(crate) fn peek_value(&self, rows: &mut dyn Rows, entry: &[u8]) -> Result<Bytes, Halt> {
-        Ok(rows.read(&self.element_key(entry), Read::Along)?.ok_or(CORRUPT)?.value)
+        Ok(rows
+            .read(&self.element_key(entry), Read::Dependent)?
+            .ok_or(CORRUPT)?
+            .value)
     }
 
     /// Reads an entry's value and charges it to the memory budget.

@@ -38,7 +38,7 @@ impl Collection {
             return Ok(None);
         }
         let may_be_trimmed = self.kind == Kind::Sorted && self.has_garbage(rows)?;
-        let Some(mut row) = rows.read(&layout::element_key(&self.pages.id, name), Read::Along)? else {
+        let Some(mut row) = rows.read(&layout::element_key(&self.pages.id, name), Read::Dependent)? else {
             return Ok(None);
         };
         let number = row.value.try_get_u64().map_err(|_| CORRUPT)?;

@@ -150,7 +150,7 @@ impl Collection {
     }
 
     pub(crate) fn counters_record(&self, rows: &mut dyn Rows) -> Result<Option<Bytes>, Halt> {
-        let row = rows.read(&layout::element_key(&self.pages.id, COUNTERS_NAME), Read::Along)?;
+        let row = rows.read(&layout::element_key(&self.pages.id, COUNTERS_NAME), Read::Dependent)?;
         Ok(row.map(|row| row.value))
     }
 

@@ -31,7 +31,7 @@ pub enum ValueError {
     Unparsed(i32, Invalid),
     /// The value does not match its schema.
     #[error("its value does not match schema {0}: {1}")]
-    Misfit(i32, ValidationError),
+    Mismatch(i32, ValidationError),
     /// The subject has no schema to encode the value with.
     #[error("subject {0} has no schema to encode it with")]
     NoVersion(String),
@@ -280,7 +280,7 @@ impl<'v> Values<'v> {
     fn value_error(&self, id: i32, error: ValidationError) -> ValueError {
         match error {
             ValidationError::TooCostly if self.is_inline => ValueError::TakesLonger,
-            error => ValueError::Misfit(id, error),
+            error => ValueError::Mismatch(id, error),
         }
     }
 }

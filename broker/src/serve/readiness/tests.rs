@@ -54,7 +54,7 @@ async fn reports_offsets_partition_that_fails_to_load() {
     let node = restart_with_corrupt_batch(node, "__consumer_offsets").await;
     let report = report(&node);
     assert_eq!(report.waiting_for, None);
-    let [quarantined] = &report.troubled[..] else {
+    let [quarantined] = &report.faulty[..] else {
         panic!("{report}")
     };
     let named = (quarantined.topic.as_str(), quarantined.partition);

@@ -9,7 +9,7 @@ use crate::record::{Directory, Record, UnregisterBrokerRecord};
 
 /// The result of decommissioning a node's data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum GivenUp {
+pub enum Decommission {
     /// The node was removed from the cluster.
     Left,
     /// The node has replicas or a [reserved](Quorum::reserves) vote. The next empty directory that joins with its id
@@ -21,9 +21,9 @@ pub enum GivenUp {
 
 /// Declares a node's data directory lost, so that the cluster no longer trusts it. A node without replicas or a
 /// reserved vote is removed.
-pub fn give_up(image: &Image, node_id: i32) -> Decision<GivenUp> {
+pub fn decommission_dir(image: &Image, node_id: i32) -> Decision<Decommission> {
     let Some(known) = image.broker(node_id) else {
-        return Decision::without_records(GivenUp::Unknown);
+        return Decision::without_records(Decommission::Unknown);
     };
     // Remove the cordon, so that the next node with this id can take replicas.
     let uncordoned = image
@@ -37,9 +37,9 @@ pub fn give_up(image: &Image, node_id: i32) -> Decision<GivenUp> {
             broker_epoch: known.epoch,
         });
         let records = [left].into_iter().chain(uncordoned).chain(forget(image, node_id));
-        return Decision::new(records.collect(), GivenUp::Left);
+        return Decision::new(records.collect(), Decommission::Left);
     }
-    let is_new = !known.directory.is_some_and(|known| known.is_given_up());
+    let is_new = !known.directory.is_some_and(|known| known.is_abandoned());
     let waiting = is_new.then(|| Broker {
         endpoints: Vec::new(),
         fenced: true,
@@ -51,7 +51,7 @@ pub fn give_up(image: &Image, node_id: i32) -> Decision<GivenUp> {
     });
     Decision::new(
         waiting.iter().map(Broker::record).chain(uncordoned).collect(),
-        GivenUp::ToBeReplaced,
+        Decommission::ToBeReplaced,
     )
 }
 
@@ -84,8 +84,8 @@ mod tests {
         let created = Decision::new(vec![topic, Record::Partition(partition)], ());
         let image = apply(&image, &created);
 
-        let given_up = give_up(&image, 3);
-        assert_eq!(given_up.response, GivenUp::ToBeReplaced);
+        let given_up = decommission_dir(&image, 3);
+        assert_eq!(given_up.response, Decommission::ToBeReplaced);
         let image = apply(&image, &given_up);
         assert!(is_out(&image, 3, old).is_some());
         let partition = |image: &Image| image.topic_by_id(topic_id).unwrap().partitions[0].clone();
@@ -94,7 +94,7 @@ mod tests {
             Some(0),
             "no replacement directory has joined yet"
         );
-        assert!(give_up(&image, 3).records.is_empty());
+        assert!(decommission_dir(&image, 3).records.is_empty());
 
         let admitted = admit(&image, 3, new);
         assert_eq!(
@@ -116,11 +116,11 @@ mod tests {
         let empty = Image::empty("c");
         let admitted = admit(&empty, 3, Uuid::from_u128(1));
         let image = apply(&empty, &admitted);
-        let gone = give_up(&image, 3);
-        assert_eq!(gone.response, GivenUp::Left);
+        let gone = decommission_dir(&image, 3);
+        assert_eq!(gone.response, Decommission::Left);
         let image = apply(&image, &gone);
         assert_eq!(image.broker(3), None);
         assert!(is_out(&image, 3, admitted.response.unwrap()).is_some());
-        assert_eq!(give_up(&image, 3).response, GivenUp::Unknown);
+        assert_eq!(decommission_dir(&image, 3).response, Decommission::Unknown);
     }
 }

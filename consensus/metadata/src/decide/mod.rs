@@ -25,12 +25,14 @@ pub use auto_create::{CreatedTopic, auto_create_topics};
 pub use config_budget::ConfigBudget;
 pub use configure::{SKIPPED_PRODUCER_IDS, check_lengths, configure};
 pub use create_topic::{NewTopic, ValidatedTopic, check_name, create_topic, start_of, too_many_partitions};
-pub use decommission::{GivenUp, give_up};
+pub use decommission::{Decommission, decommission_dir};
 pub use internal_replicas::grow_internal_topics;
 pub use reassign::{cancel_move, move_replicas, reassign, settle};
 pub use recover_replica::renew;
 pub use refusal::{Refusal, RefusalKind};
-pub use register_broker::{Registration, admit, is_out, note_founder, register_broker, register_with_dirs, set_fenced};
+pub use register_broker::{
+    Registration, admit, is_out, record_bootstrap_node, register_broker, register_with_dirs, set_fenced,
+};
 pub use settings::{InternalTopicSettings, Settings};
 pub use tie_breakers::{TieBreakerPlacer, maintain_tie_breakers};
 pub use topic_ids::TopicIds;

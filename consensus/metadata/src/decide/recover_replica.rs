@@ -53,7 +53,7 @@ mod tests {
     fn corrupt_replica_rejoins_with_new_member_id() {
         let partition = recovered(Renewal::Replica { node: 2 });
         assert_eq!(*partition.adding_replicas, [2]);
-        assert_eq!((partition.member(1), partition.refounded()), (Some(1), None));
+        assert_eq!((partition.member(1), partition.last_recovery()), (Some(1), None));
     }
 
     #[test]
@@ -61,7 +61,10 @@ mod tests {
         let partition = recovered(Renewal::Group { node: 2, term: 1_007 });
         assert_eq!(*partition.adding_replicas, [1, 3]);
         assert!((1..=3).all(|node| partition.replica_epoch(node) == Some(1)));
-        let refounded = partition.refounded().unwrap();
-        assert_eq!((Some(refounded.member), refounded.term), (partition.member(2), 1_007));
+        let last_recovery = partition.last_recovery().unwrap();
+        assert_eq!(
+            (Some(last_recovery.member), last_recovery.term),
+            (partition.member(2), 1_007)
+        );
     }
 }

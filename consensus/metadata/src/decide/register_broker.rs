@@ -26,12 +26,15 @@ pub fn register_broker(image: &Image, registration: &Registration) -> Decision<i
     register_with_dirs(image, registration, 0)
 }
 
-/// Like [`register_broker`], for a cluster node with `further_dirs` additional `log.dirs`.
-pub fn register_with_dirs(image: &Image, registration: &Registration, further_dirs: u32) -> Decision<i64> {
+/// Like [`register_broker`], for a cluster node with `secondary_dirs` additional `log.dirs`.
+pub fn register_with_dirs(image: &Image, registration: &Registration, secondary_dirs: u32) -> Decision<i64> {
     let known = image.broker(registration.node_id);
     let is_unchanged =
         |known: &&Broker| known.endpoints == registration.endpoints && known.rack == registration.rack && !known.fenced;
-    if let Some(known) = known.filter(is_unchanged).filter(|it| it.further_dirs == further_dirs) {
+    if let Some(known) = known
+        .filter(is_unchanged)
+        .filter(|it| it.secondary_dirs == secondary_dirs)
+    {
         return Decision::new(initial_features(image).collect(), known.epoch);
     }
     let broker = Broker {
@@ -42,7 +45,7 @@ pub fn register_with_dirs(image: &Image, registration: &Registration, further_di
         rack: registration.rack.clone(),
         fenced: false,
         directory: known.and_then(|known| known.directory),
-        further_dirs,
+        secondary_dirs,
     };
     let mut records = vec![broker.record()];
     records.extend(initial_features(image));
@@ -55,7 +58,7 @@ pub fn admit(image: &Image, node_id: i32, directory: Uuid) -> Decision<Result<Di
     let reject = |reason| Decision::without_records(Err(Refusal::new(RefusalKind::ReplicaAssignment, reason)));
     match image.broker(node_id).map(|broker| broker.directory) {
         Some(Some(known)) if known.id == directory => return Decision::without_records(Ok(known)),
-        Some(Some(known)) if known.is_given_up() => {}
+        Some(Some(known)) if known.is_abandoned() => {}
         Some(_) => return reject(directory_mismatch(node_id)),
         None => {}
     }
@@ -78,7 +81,7 @@ pub fn admit(image: &Image, node_id: i32, directory: Uuid) -> Decision<Result<Di
         // Fenced until the broker registers.
         fenced: true,
         directory: Some(directory),
-        further_dirs: 0,
+        secondary_dirs: 0,
     };
     Decision::new([broker.record()].into_iter().chain(seeded).collect(), Ok(directory))
 }
@@ -93,7 +96,7 @@ pub fn is_out(image: &Image, node_id: i32, directory: Directory) -> Option<Strin
     };
     let is_older = |known: &Directory| known.id != directory.id && directory.epoch <= known.epoch;
     match known.directory.filter(is_older)? {
-        known if known.is_given_up() => Some(format!(
+        known if known.is_abandoned() => Some(format!(
             "the data directory of node {node_id} was declared lost: start the node with an empty one, which takes over its replicas"
         )),
         _ => Some(directory_mismatch(node_id)),
@@ -119,7 +122,7 @@ pub fn set_fenced(image: &Image, node_id: i32, fenced: bool) -> Decision<()> {
 }
 
 /// Records the data directory of a multi-node cluster's bootstrap node, with epoch 0.
-pub fn note_founder(image: &Image, node_id: i32, directory: Uuid) -> Decision<()> {
+pub fn record_bootstrap_node(image: &Image, node_id: i32, directory: Uuid) -> Decision<()> {
     let known = image.broker(node_id).filter(|known| known.directory.is_none());
     let updated = known.map(|known| Broker {
         directory: Some(Directory {

@@ -20,7 +20,7 @@ pub struct Broker {
     /// The data directory, if the broker is part of a multi-node cluster.
     pub directory: Option<Directory>,
     /// The number of additional `log.dirs`.
-    pub further_dirs: u32,
+    pub secondary_dirs: u32,
 }
 
 impl Broker {
@@ -46,7 +46,7 @@ impl Broker {
             rack: self.rack.clone(),
             fenced: self.fenced,
             directory: self.directory,
-            further_dirs: self.further_dirs,
+            secondary_dirs: self.secondary_dirs,
         })
     }
 }
@@ -61,7 +61,7 @@ impl From<&RegisterBrokerRecord> for Broker {
             rack: record.rack.clone(),
             fenced: record.fenced,
             directory: record.directory,
-            further_dirs: record.further_dirs,
+            secondary_dirs: record.secondary_dirs,
         }
     }
 }

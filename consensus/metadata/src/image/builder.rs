@@ -72,7 +72,7 @@ impl ImageBuilder {
                 let id = record.broker_id;
                 let before = Arc::make_mut(&mut self.image.brokers).insert(id, Broker::from(record));
                 let before = before.and_then(|broker| broker.directory);
-                let after = record.directory.filter(|directory| !directory.is_given_up());
+                let after = record.directory.filter(|directory| !directory.is_abandoned());
                 if let (Some(before), Some(after)) = (before, after)
                     && before.id != after.id
                 {

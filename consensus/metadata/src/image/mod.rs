@@ -161,7 +161,7 @@ impl Image {
     /// should not be a metadata voter.
     pub fn is_cordoned(&self, broker: i32) -> bool {
         let dirs = self.overrides(ResourceType::Broker, &broker.to_string()).get(CORDONED);
-        let further = self.broker(broker).map_or(0, |known| known.further_dirs);
+        let further = self.broker(broker).map_or(0, |known| known.secondary_dirs);
         dirs.is_some_and(|dirs| config::are_all_named(dirs, further as usize + 1))
     }
 

@@ -33,7 +33,7 @@ fn sample_image() -> Image {
             feature_level: 7,
         }),
         Record::RegisterBroker(RegisterBrokerRecord {
-            further_dirs: 0,
+            secondary_dirs: 0,
             broker_id: 1,
             incarnation_id: Uuid::from_u128(9),
             broker_epoch: 4,

@@ -44,7 +44,7 @@ pub struct Moved {
     /// The epoch in which each replica was assigned, in the order of `replicas`: see [`consensus::member_of`].
     pub epochs: Vec<u32>,
     /// The latest unclean recovery, if any.
-    pub refounded: Option<UncleanRecovery>,
+    pub last_recovery: Option<UncleanRecovery>,
 }
 
 /// The restart of a Raft group that has lost its majority.
@@ -141,15 +141,15 @@ impl Partition {
     }
 
     /// The latest unclean recovery, if any.
-    pub fn refounded(&self) -> Option<UncleanRecovery> {
-        self.moved.as_ref()?.refounded
+    pub fn last_recovery(&self) -> Option<UncleanRecovery> {
+        self.moved.as_ref()?.last_recovery
     }
 
     /// Gives all replicas new member ids. All but the survivor must rejoin.
     fn recover_uncleanly(&mut self, survivor: i32, term: u64) {
         let epoch = self.partition_epoch as u32;
         self.replica_history_mut().epochs.fill(epoch);
-        self.replica_history_mut().refounded = self.member(survivor).map(|member| UncleanRecovery { member, term });
+        self.replica_history_mut().last_recovery = self.member(survivor).map(|member| UncleanRecovery { member, term });
         self.adding_replicas = self.target().filter(|node| *node != survivor).collect();
     }
 
@@ -173,7 +173,7 @@ impl Partition {
             Box::new(Moved {
                 founders: replicas.to_vec(),
                 epochs: vec![0; replicas.len()],
-                refounded: None,
+                last_recovery: None,
             })
         })
     }

@@ -127,7 +127,7 @@ fn check_removal(quorum: &Quorum<'_>, voters: &BTreeSet<i32>, change: VoterChang
     let node = change.node_id;
     // The id of a lost directory is no longer known, so any id matches it.
     let directory = quorum.image.broker(node).and_then(|broker| broker.directory);
-    let is_same = directory.is_none_or(|directory| directory.is_given_up() || directory.id == change.directory);
+    let is_same = directory.is_none_or(|directory| directory.is_abandoned() || directory.id == change.directory);
     // A configured voter can be removed even while it is down and a substitute votes in its place.
     if !is_same || !(voters.contains(&node) || quorum.listed.contains(&node)) {
         return Err(VoterChangeError::NotFound(node));

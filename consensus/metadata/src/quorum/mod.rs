@@ -153,7 +153,7 @@ impl<'a> Quorum<'a> {
 
     /// `None` for a node without a usable data directory.
     fn candidate(&self, broker: &'a Broker, state: &QuorumState) -> Option<Candidate<'a>> {
-        let directory = broker.directory.filter(|directory| !directory.is_given_up())?;
+        let directory = broker.directory.filter(|directory| !directory.is_abandoned())?;
         let member = member_of(broker.id, directory.epoch);
         let is_voter = state.voters.contains(&member);
         // The roles of a node that is fenced, or has not declared them yet, may be about to change.

@@ -1,7 +1,7 @@
 use uuid::Uuid;
 
 use super::*;
-use crate::decide::{GivenUp, Registration, admit, give_up, register_broker};
+use crate::decide::{Decommission, Registration, admit, decommission_dir, register_broker};
 use crate::image::{CORDONED, ResourceType};
 use crate::record::{BrokerEndpoint, Record};
 
@@ -67,8 +67,8 @@ impl Cluster {
         )]);
     }
 
-    fn decommission(&mut self, node: i32) -> GivenUp {
-        let decision = give_up(&self.image, node);
+    fn decommission(&mut self, node: i32) -> Decommission {
+        let decision = decommission_dir(&self.image, node);
         self.apply(&decision.records);
         decision.response
     }
@@ -224,13 +224,13 @@ fn listed_controller_with_lost_disk_stays_voter() {
     (1..=3).for_each(|node| cluster.declare(node, Roles::Controller, &[1, 2, 3]));
     cluster.declare(4, Roles::Broker, &[1, 2, 3]);
     cluster.next();
-    assert_eq!(cluster.decommission(3), GivenUp::ToBeReplaced);
+    assert_eq!(cluster.decommission(3), Decommission::ToBeReplaced);
     assert_eq!(cluster.next(), [1, 2, 3]);
     cluster.join(3, 'c');
     cluster.next();
     assert!(cluster.voters.contains(&cluster.member(3)) && cluster.voters.len() == 3);
 
-    assert_eq!(cluster.decommission(4), GivenUp::Left);
+    assert_eq!(cluster.decommission(4), Decommission::Left);
     assert_eq!(forget(&cluster.image, 4), []);
 }
 

@@ -26,7 +26,7 @@ pub struct RegisterBrokerRecord {
     /// The data directory, if the broker is part of a multi-node cluster.
     pub directory: Option<Directory>,
     /// The number of additional `log.dirs`.
-    pub further_dirs: u32,
+    pub secondary_dirs: u32,
 }
 
 /// A node's data directory in a multi-node cluster.
@@ -40,7 +40,7 @@ pub struct Directory {
 
 impl Directory {
     /// Whether the directory was declared lost and awaits a replacement.
-    pub fn is_given_up(&self) -> bool {
+    pub fn is_abandoned(&self) -> bool {
         self.id.is_nil()
     }
 }
@@ -90,8 +90,8 @@ impl Body for RegisterBrokerRecord {
         if let Some(directory) = &self.directory {
             fields.push((TAG_LOG_DIRS, encoded(|out| out.array([directory.id], Writer::uuid))));
             fields.push((TAG_MEMBER_EPOCH, encoded(|out| out.unsigned_varint(directory.epoch))));
-            if self.further_dirs > 0 {
-                fields.push((TAG_EXTRA_DIRS, encoded(|out| out.unsigned_varint(self.further_dirs))));
+            if self.secondary_dirs > 0 {
+                fields.push((TAG_EXTRA_DIRS, encoded(|out| out.unsigned_varint(self.secondary_dirs))));
             }
         }
         write_tagged_fields(out, &fields);
@@ -126,7 +126,7 @@ impl Body for RegisterBrokerRecord {
         if version >= 1 {
             let _in_controlled_shutdown = input.bool()?;
         }
-        let (mut id, mut epoch, mut further_dirs) = (None, 0, 0);
+        let (mut id, mut epoch, mut secondary_dirs) = (None, 0, 0);
         input.tagged_fields(|tag, value| {
             match tag {
                 TAG_LOG_DIRS => {
@@ -134,7 +134,7 @@ impl Body for RegisterBrokerRecord {
                     id = (value.remaining() > 0).then(|| value.uuid()).transpose()?;
                 }
                 TAG_MEMBER_EPOCH => epoch = value.unsigned_varint()?,
-                TAG_EXTRA_DIRS => further_dirs = value.unsigned_varint()?,
+                TAG_EXTRA_DIRS => secondary_dirs = value.unsigned_varint()?,
                 _ => {}
             }
             Ok(())
@@ -147,7 +147,7 @@ impl Body for RegisterBrokerRecord {
             rack,
             fenced,
             directory: id.map(|id| Directory { id, epoch }),
-            further_dirs,
+            secondary_dirs,
         })
     }
 }

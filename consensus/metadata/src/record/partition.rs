@@ -60,7 +60,7 @@ impl Body for PartitionRecord {
                 out.i32_array(&epochs);
             });
             fields.push((TAG_REPLICA_HISTORY, value));
-            if let Some(UncleanRecovery { member, term }) = moved.refounded {
+            if let Some(UncleanRecovery { member, term }) = moved.last_recovery {
                 let value = encoded(|out| {
                     out.i64(member as i64);
                     out.i64(term as i64);
@@ -84,12 +84,12 @@ impl Body for PartitionRecord {
                     Box::new(Moved {
                         founders,
                         epochs,
-                        refounded: None,
+                        last_recovery: None,
                     })
                 });
             } else if let (TAG_RECOVERY, Some(moved)) = (tag, &mut record.moved) {
                 let (member, term) = (value.i64()? as u64, value.i64()? as u64);
-                moved.refounded = Some(UncleanRecovery { member, term });
+                moved.last_recovery = Some(UncleanRecovery { member, term });
             }
             Ok(())
         })?;

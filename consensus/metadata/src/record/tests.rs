@@ -32,7 +32,7 @@ pub(crate) fn any_record() -> impl Strategy<Value = Record> {
     )
         .prop_map(|(broker_id, incarnation_id, broker_epoch, endpoints, rack, fenced)| {
             Record::RegisterBroker(RegisterBrokerRecord {
-                further_dirs: 0,
+                secondary_dirs: 0,
                 broker_id,
                 incarnation_id,
                 broker_epoch,

@@ -55,7 +55,7 @@ fn broker(broker_id: i32, directory: Option<u128>) -> Record {
             id: Uuid::from_u128(id),
             epoch: id as u32,
         }),
-        further_dirs: 2,
+        secondary_dirs: 2,
     })
 }
 
@@ -125,7 +125,7 @@ proptest! {
 
 #[test]
 fn encode_rejects_lossy_snapshot() {
-    // `further_dirs` is not encoded if the broker has no directory.
+    // `secondary_dirs` is not encoded if the broker has no directory.
     let (image, history) = untimed([broker(1, None)]);
     assert_eq!(encode(&image, &history), Err(SnapshotError::Lossy));
 }

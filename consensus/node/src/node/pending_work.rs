@@ -135,7 +135,7 @@ impl Node {
         partition
             .seen_followers()
             .iter()
-            .any(|it| it.heard_ms > since_ms && it.full_ms <= since_ms)
+            .any(|it| it.last_contact_ms > since_ms && it.full_ms <= since_ms)
     }
 
     fn pending_compaction(&self, partition: &Partition, image: &Image, wall_ms: i64) -> Option<Pending> {
@@ -155,7 +155,7 @@ impl Node {
         }
         let followers = image.partition(partition.id).zip(self.peers.leaders().of(partition.id));
         if followers.is_some_and(|(all, leader)| all.replicas.iter().any(|it| !leader.in_sync.contains(it))) {
-            pending = pending.after(settings.catch_up.spared_ms);
+            pending = pending.after(settings.catch_up.offline_grace_ms);
         }
         Some(pending.queued(self.cleaner.counters().bytes_read.load(Relaxed)))
     }

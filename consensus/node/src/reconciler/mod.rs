@@ -534,7 +534,7 @@ impl Reconciler {
         let (flush_queue, counters) = self.flusher.for_dir(&dir).queue_and_counters();
         let settings = self.settings_of(&topic.name, image);
         let remote_rules = || self.remote_rules_of(&topic.name, &settings, image);
-        let unclean_recovery = assignment.refounded();
+        let unclean_recovery = assignment.last_recovery();
         OpenPartition {
             remote: unclean_recovery.map(|_| (&self.remote_recoveries, remote_rules())),
             topic: topic.name.clone(),

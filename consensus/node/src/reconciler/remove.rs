@@ -93,7 +93,7 @@ impl Reconciler {
             is_elsewhere || self.metadata.deleted.lock().contains(&partition.id.topic_id),
             "{partition} is being removed, but it was neither deleted nor reassigned"
         );
-        let recovery = assignment.and_then(|known| known.refounded());
+        let recovery = assignment.and_then(|known| known.last_recovery());
         let is_excluded = recovery.is_some_and(|it| it.leaves_out(partition.member));
         if is_excluded
             && is_online

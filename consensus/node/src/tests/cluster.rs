@@ -63,7 +63,7 @@ impl Cluster {
                 id: Uuid::from_u128(id as u128),
                 epoch: FOUNDER,
             }),
-            further_dirs: 0,
+            secondary_dirs: 0,
         });
         cluster.commit(brokers.iter().map(Broker::record));
         cluster.run_until(|| cluster.nodes[&1].has_metadata_voters());

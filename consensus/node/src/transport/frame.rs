@@ -50,9 +50,9 @@ pub enum Frame {
     Lacking(GroupId),
     /// Asks the receiver to transfer a partition's leadership to the given node. Node -1
     /// announces that the sender is stopping.
-    HandOver(GroupId, i32),
+    TransferLeadership(GroupId, i32),
     /// The sender's replicas that are corrupt or leaderless.
-    Stranded(Vec<OfflineReplica>),
+    OfflineReport(Vec<OfflineReplica>),
     /// The sender's disk is full or failing writes.
     Full,
 }
@@ -221,12 +221,12 @@ impl Frame {
                 Some(Frame::Raft(group, PeerMessage::decode(head, bytes)?))
             }
             KIND_LEADER_REPORTS => decode_list(head, get_leader_report).map(Frame::Leads),
-            KIND_OFFLINE_REPLICAS => decode_list(head, OfflineReplica::decode).map(Frame::Stranded),
+            KIND_OFFLINE_REPLICAS => decode_list(head, OfflineReplica::decode).map(Frame::OfflineReport),
             KIND_DISK_FULL if head.is_empty() => Some(Frame::Full),
             KIND_ALIVE if head.len() == 8 => Some(Frame::Alive(head.get_i64())),
             KIND_NEEDS_SNAPSHOT if head.len() == GROUP_ID_LEN => Some(Frame::Lacking(get_group(&mut head)?)),
             KIND_TRANSFER_LEADER if head.len() == GROUP_ID_LEN + 4 => {
-                Some(Frame::HandOver(get_group(&mut head)?, head.get_i32()))
+                Some(Frame::TransferLeadership(get_group(&mut head)?, head.get_i32()))
             }
             KIND_REASSIGNED if head.len() == GROUP_ID_LEN + 4 => {
                 Some(Frame::Settled(get_group(&mut head)?, head.get_i32()))

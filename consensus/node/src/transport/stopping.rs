@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::base::last_seen::LastSeen;
 
-/// In place of a node id in [`Frame::HandOver`](super::Frame::HandOver): the sender is stopping. Sent at every tick.
+/// In place of a node id in [`Frame::TransferLeadership`](super::Frame::TransferLeadership): the sender is stopping. Sent at every tick.
 pub(crate) const STOPPING_SENTINEL: i32 = -1;
 /// A node counts as stopping for this long after its last announcement.
 const ANNOUNCEMENT_TTL_MS: u64 = 1_000;

@@ -131,7 +131,9 @@ impl Sink {
                 (needs, plan, rows) = checked.await?;
                 (Some(plan), None)
             }
-            None if options.extent == Extent::Changes => return Err(Error::Away("the table was dropped".to_owned())),
+            None if options.extent == Extent::Changes => {
+                return Err(Error::Unreachable("the table was dropped".to_owned()));
+            }
             None => {
                 let (target, options) = (target.clone(), options.clone());
                 let surveyed =

@@ -203,7 +203,7 @@ async fn dry_run(session: &mut Session, sql: &str) -> Result<(i64, RowWriteCount
     session.execute_batch("SAVEPOINT weir_trial").await?;
     let before = mysql_counters(session).await?;
     let rows = match session.execute(sql, &[]).await {
-        Err(error @ Error::Away(_)) => return Err(error),
+        Err(error @ Error::Unreachable(_)) => return Err(error),
         rows => rows,
     };
     let written = mysql_counters(session).await?.since(before);

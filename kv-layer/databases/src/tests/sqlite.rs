@@ -173,7 +173,7 @@ async fn read_after_writer_crash_fails_with_retriable_error() {
         let mut session = Session::open(&target(copy.path()).address, access).await?;
         session.query("SELECT b FROM t", &[]).await
     };
-    assert!(matches!(ask(Access::Read).await, Err(Error::Away(said)) if said.contains("a writer crashed")));
+    assert!(matches!(ask(Access::Read).await, Err(Error::Unreachable(said)) if said.contains("a writer crashed")));
     assert!(ask(Access::Write).await.unwrap().is_empty());
     assert!(ask(Access::Read).await.unwrap().is_empty());
 }

@@ -69,7 +69,7 @@ impl<'r> Relay<'r> {
     /// Returns after the handshakes. A task then copies bytes until either end closes.
     pub(crate) async fn connect(self) -> Result<()> {
         self.relay().await.map_err(|error| {
-            Error::Away(match tls::refusal(&error) {
+            Error::Unreachable(match tls::refusal(&error) {
                 Some(refusal) => with_url_param_names(&refusal, self.dialect),
                 None => format!("connection failed: {error}"),
             })

@@ -34,7 +34,7 @@ pub(crate) struct Row {
 
 /// A value that its field's column cannot hold, so that a query of that column would miss it.
 #[derive(Debug)]
-pub(crate) struct Misfit {
+pub(crate) struct Mismatch {
     /// The record's partition and offset.
     pub(crate) position: (i32, i64),
     pub(crate) field: String,

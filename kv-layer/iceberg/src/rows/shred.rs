@@ -7,7 +7,7 @@ use super::infer::MAX_DEPTH;
 use super::json::{self, Members};
 use super::schema::{self, Kind, Schema, Struct};
 use super::statistics::{LeafColumn, Level};
-use super::{Misfit, Row};
+use super::{Mismatch, Row};
 
 /// Limit on the cells of one row's lists. Each element uses a cell in every leaf column of the list, even if it is null
 /// there.
@@ -24,7 +24,7 @@ pub(super) struct Shredder {
     pub(super) rows_with_rest: u64,
     pub(super) opaque_rows: u64,
     /// The first value that is not in its field's column, although the field has one.
-    pub(super) misfit: Option<Misfit>,
+    pub(super) misfit: Option<Mismatch>,
     /// The partition and offset of the current row.
     position: (i32, i64),
 }
@@ -92,7 +92,7 @@ impl Shredder {
                 && self.misfit.is_none()
                 && !json::is_all_null(value, MAX_DEPTH)
             {
-                self.misfit = Some(Misfit {
+                self.misfit = Some(Mismatch {
                     position: self.position,
                     field: name.to_string(),
                     value: files::quoted(value),
@@ -155,13 +155,13 @@ impl Shredder {
             Kind::Json | Kind::Binary => self.push_optional_bytes(id, level, Some(value.as_bytes())),
             Kind::Struct(fields) => {
                 let members = json::members(value);
-                let misfits = self.shred_fields(
+                let mismatches = self.shred_fields(
                     fields,
                     members.as_ref().unwrap_or(&Vec::new()),
                     level.raise_definition(1),
                     lists,
                 );
-                return members.is_some() && misfits.is_empty();
+                return members.is_some() && mismatches.is_empty();
             }
             Kind::List(id, element) => return self.shred_list(*id, element, value, level, lists + 1),
             Kind::Unsupported(_) => return false,

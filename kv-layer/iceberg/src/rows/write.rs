@@ -9,7 +9,7 @@ use parquet::schema::types::TypePtr;
 
 use super::schema::{self, Kind, Schema, Struct};
 use super::shred::Shredder;
-use super::{Misfit, Row, Statistics};
+use super::{Mismatch, Row, Statistics};
 
 /// A row group also ends at this many values and nulls.
 const MAX_GROUP_CELLS: usize = 4 << 20;
@@ -25,7 +25,7 @@ pub(crate) struct DataFile {
     /// Number of rows with a field in `_rest`, and of rows whose value is not a JSON object.
     pub(crate) rows_with_rest: u64,
     pub(crate) opaque_rows: u64,
-    pub(crate) misfit: Option<Misfit>,
+    pub(crate) misfit: Option<Mismatch>,
 }
 
 pub(crate) fn write(schema: &Schema, rows: &[Row]) -> Result<DataFile> {

@@ -60,7 +60,7 @@ pub trait Schemas {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SchemaError {
     /// The schema registry is unavailable.
-    Away(String),
+    Unreachable(String),
     /// The schema is not registered, but may be later.
     NoSchema(String),
     /// The value is not an object that matches its schema.
@@ -95,7 +95,7 @@ impl SchemaCodec {
     /// The client's error for a row that cannot be decoded.
     pub(crate) fn decode_error(&self, key: &[u8], error: SchemaError) -> Error {
         match error {
-            SchemaError::Away(why) | SchemaError::NoSchema(why) => Error::Unavailable(format!(
+            SchemaError::Unreachable(why) | SchemaError::NoSchema(why) => Error::Unavailable(format!(
                 "{CANNOT_DECODE} '{}' of table {}: {why}",
                 key_text(key),
                 self.topic

@@ -55,7 +55,7 @@ impl Schemas for Registry {
         if decode().is_none() {
             self.clone().await_all_schemas();
         }
-        decode().ok_or(SchemaError::Away("away".to_owned()))
+        decode().ok_or(SchemaError::Unreachable("away".to_owned()))
     }
 
     fn await_all_schemas(self: Arc<Self>) {

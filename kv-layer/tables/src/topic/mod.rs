@@ -115,7 +115,7 @@ impl Topic {
     }
 
     /// Shares with other handles the record of whether the indexes were already created.
-    pub fn with_given(mut self, given: Arc<DeclaredIndexes>) -> Self {
+    pub fn with_declared_indexes(mut self, given: Arc<DeclaredIndexes>) -> Self {
         self.declared = given;
         self
     }

@@ -28,7 +28,7 @@ impl Table {
     pub(crate) fn new(db: &Arc<Database>, topic: &str, values: Values, keys: KeyFormat, indexes: Vec<Index>) -> Self {
         let declared = db.declared_indexes(topic, &indexes);
         let topic = Topic::new(db.tables().clone(), topic, values, indexes);
-        let topic = topic.with_keys(keys).with_given(declared);
+        let topic = topic.with_keys(keys).with_declared_indexes(declared);
         Table {
             topic: match values {
                 Values::Json => topic.for_json(),

@@ -466,7 +466,7 @@ fn connection(id: u64) -> Arc<ConnectionInfo> {
         software: Default::default(),
         shown: Default::default(),
         sequence: Default::default(),
-        astray: Default::default(),
+        misdirected_requests: Default::default(),
         mute_request: Default::default(),
     })
 }

@@ -154,7 +154,7 @@ impl World {
             return;
         };
         let node = self.member(id).node.clone().expect("the broker is the leader");
-        node.receive_all(to, [Frame::HandOver(partition.id, to)].into_iter());
+        node.receive_all(to, [Frame::TransferLeadership(partition.id, to)].into_iter());
         self.record_fault(
             &format!("node {id} transfers leadership to {to}"),
             "a leadership transferred",

@@ -156,7 +156,7 @@ impl World {
         let which = self.random.below(GROUPS as u64) as usize;
         for index in (0..MEMBERS).chain(0..MEMBERS) {
             if self.random.percent(80) && !self.is_stopped() {
-                self.act_as(which, index);
+                self.record_operation(which, index);
                 self.poll_responses()?;
             }
         }
@@ -166,7 +166,7 @@ impl World {
         Ok(())
     }
 
-    fn act_as(&mut self, which: usize, index: usize) {
+    fn record_operation(&mut self, which: usize, index: usize) {
         match &self.members.groups[which].members[index].phase {
             MemberPhase::Unjoined => self.join(which, index),
             MemberPhase::Joined => self.sync(which, index),

@@ -40,15 +40,15 @@ pub(super) async fn assess(
     if checks_rows && after.is_enforced() {
         return;
     }
-    let misfits = async {
+    let mismatches = async {
         ExistingRows::of(cluster, args, topic)
             .await?
-            .misfits(&before, &after)
+            .mismatches(&before, &after)
             .await
     };
     let effect = "these rows stay; a value that does not fit is read as if it had no declared type";
-    impact.warnings.extend(match misfits.await {
-        Ok(misfits) => misfits.map(|text| format!("{text}\n  {effect}")),
+    impact.warnings.extend(match mismatches.await {
+        Ok(mismatches) => mismatches.map(|text| format!("{text}\n  {effect}")),
         Err(problem) => Some(format!(
             "cannot check whether the rows of {topic} fit: {}",
             problem.reason()

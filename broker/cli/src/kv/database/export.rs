@@ -86,7 +86,7 @@ impl DatabaseExportArgs {
         };
         once.await.map_err(|error| {
             let outcome = match error {
-                AttemptError::Database(databases::Error::Away(_)) => {
+                AttemptError::Database(databases::Error::Unreachable(_)) => {
                     "either all rows or none were written: it is safe to retry"
                 }
                 _ => "no row was written",

@@ -60,7 +60,7 @@ pub(super) async fn until_stopped(work: &mut impl Retryable, db_table: &TableAdd
                 AttemptError::Database(problem @ databases::Error::Overtaken) => {
                     format!("{db_table}: {problem}; resuming from its position")
                 }
-                AttemptError::Database(databases::Error::Away(problem)) if ever_progressed => {
+                AttemptError::Database(databases::Error::Unreachable(problem)) if ever_progressed => {
                     format!("{db_table}: {problem}\n  retrying")
                 }
                 AttemptError::Weir(ToolError::Failed(problem)) if ever_progressed => {

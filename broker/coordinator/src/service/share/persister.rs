@@ -102,7 +102,7 @@ fn epoch_end(partition: &Partition, leader_epoch: i32, recovered_in: Option<i32>
 fn recovery_epoch(broker: &Arc<impl Broker>, key: &Key) -> Option<i32> {
     let image = broker.node().image();
     let partition = image.topic_by_id(key.topic_id)?.partition(key.partition)?;
-    partition.refounded()?.term.try_into().ok()
+    partition.last_recovery()?.term.try_into().ok()
 }
 
 /// Requests a partition's high watermark from its leader.

@@ -37,7 +37,7 @@ fn send(version: i16, body: &[u8]) -> (Bytes, Arc<ConnectionInfo>) {
         software: Default::default(),
         shown: Default::default(),
         sequence: Default::default(),
-        astray: Default::default(),
+        misdirected_requests: Default::default(),
         mute_request: Default::default(),
     });
     let request = Request {

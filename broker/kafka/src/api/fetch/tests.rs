@@ -393,7 +393,7 @@ async fn fetch_from_wrong_broker_returns_leader_hint() {
         security_protocol: 0,
     };
     let broker = RegisterBrokerRecord {
-        further_dirs: 0,
+        secondary_dirs: 0,
         broker_id: 9,
         incarnation_id: Uuid::from_u128(1),
         broker_epoch: 0,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::Decodable;
-use weir_network::audit::{Act, Audit, Ending, Kind};
+use weir_network::audit::{AdminOperation, Audit, Ending, Kind};
 use weir_network::connection::{ConnectionInfo, Outcome, Request};
 use weir_wire::{RequestHeader, Response};
 
@@ -66,7 +66,7 @@ impl AuditEvents {
             is_long || seen.insert((it.key.clone(), it.resource.clone(), it.detail.clone()))
         };
         AuditEvents {
-            kind: Kind::Act,
+            kind: Kind::AdminOperation,
             events: events.into_iter().filter(is_new).collect(),
             read: Some(Box::new(read)),
         }
@@ -111,14 +111,14 @@ impl Auditor {
     }
 
     fn log_event(&self, event: &AuditEvent, detail: Option<&str>, ending: Ending<'_>) {
-        let act = Act {
+        let act = AdminOperation {
             what: self.header.api.name,
             resource: &event.resource,
             detail: detail.or(event.detail.as_deref()),
             client_id: self.client_id.as_deref(),
             ending,
         };
-        self.audit.act_as(self.events.kind, &self.connection, act);
+        self.audit.record_operation(self.events.kind, &self.connection, act);
     }
 }
 

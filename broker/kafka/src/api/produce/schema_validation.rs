@@ -41,7 +41,7 @@ pub(super) fn check(
         }
         ValidationSite::Pool => match registry.check(demand, values) {
             Ok(()) => return Ok(()),
-            Err(ValueRejection::NotYet(reason)) => return Err(not_ready(reason).into()),
+            Err(ValueRejection::Deferred(reason)) => return Err(not_ready(reason).into()),
             Err(ValueRejection::Unfit(index, error)) => (index as i32, error),
         },
     };

@@ -51,7 +51,7 @@ fn ids(request: &[(Option<&str>, u128)]) -> MetadataRequest {
 fn fence(cluster: &mut Cluster, id: i32) {
     let broker = cluster.image.broker(id).unwrap().clone();
     let record = Record::RegisterBroker(RegisterBrokerRecord {
-        further_dirs: 0,
+        secondary_dirs: 0,
         broker_id: id,
         incarnation_id: broker.incarnation_id,
         broker_epoch: broker.epoch,

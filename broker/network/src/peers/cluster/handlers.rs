@@ -36,7 +36,7 @@ impl Cluster {
                 life,
                 endpoints,
                 rack,
-                further_dirs,
+                secondary_dirs,
                 settings,
             } => {
                 // A directory missing from the controller's committed metadata was removed from the cluster.
@@ -57,7 +57,7 @@ impl Cluster {
                     rack,
                 };
                 let declaration = Declaration::from(settings);
-                let registering = self.handle_register(&registration, further_dirs, &declaration);
+                let registering = self.handle_register(&registration, secondary_dirs, &declaration);
                 self.runtime.block_on(registering)
             }
             PeerRequest::Request(origin) => return self.handle_forwarded(&origin, body),
@@ -160,10 +160,10 @@ impl Cluster {
     pub(super) async fn handle_register(
         &self,
         registration: &Registration,
-        further_dirs: u32,
+        secondary_dirs: u32,
         declaration: &Declaration,
     ) -> PeerResponse {
-        let register = |image: &Image| roles::register(image, registration, further_dirs, declaration);
+        let register = |image: &Image| roles::register(image, registration, secondary_dirs, declaration);
         match self.propose_and_wait(register).await {
             (Some(Err(reason)), _) => PeerResponse::Refused(reason),
             (_, response) => response,

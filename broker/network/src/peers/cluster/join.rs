@@ -202,7 +202,7 @@ impl Cluster {
             .runtime
             .block_on(applied.wait_for(|applied| *applied >= registered_until));
         self.await_seeded_brokers(&node);
-        let is_known = |it: &&Broker| !it.endpoints.is_empty() || it.directory.is_some_and(|it| it.is_given_up());
+        let is_known = |it: &&Broker| !it.endpoints.is_empty() || it.directory.is_some_and(|it| it.is_abandoned());
         let wanted = self.config.founders.len();
         let mut logged = false;
         loop {
@@ -230,12 +230,12 @@ impl Cluster {
         let request = register_request(
             registration,
             self.identity().directory,
-            node.further_dirs(),
+            node.secondary_dirs(),
             &declaration,
         );
         let mut logged = false;
         loop {
-            let here = || self.handle_register(registration, node.further_dirs(), &declaration);
+            let here = || self.handle_register(registration, node.secondary_dirs(), &declaration);
             let response = match node.is_controller() {
                 _ if self.is_stopping() => return 0,
                 true => Some(self.runtime.block_on(here())),
@@ -330,7 +330,7 @@ fn directory_id(disk: &dyn Disk, data_dir: &Path) -> Result<Uuid, DataDirError> 
 fn register_request(
     registration: &Registration,
     directory: Directory,
-    further_dirs: u32,
+    secondary_dirs: u32,
     declaration: &Declaration,
 ) -> PeerRequest {
     let endpoint = |endpoint: &BrokerEndpoint| Endpoint {
@@ -345,7 +345,7 @@ fn register_request(
         life: registration.incarnation_id,
         endpoints: registration.endpoints.iter().map(endpoint).collect(),
         rack: registration.rack.clone(),
-        further_dirs,
+        secondary_dirs,
         settings: declaration.into(),
     }
 }

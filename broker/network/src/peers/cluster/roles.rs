@@ -52,7 +52,7 @@ impl Cluster {
 pub(super) fn register(
     image: &Image,
     registration: &Registration,
-    further_dirs: u32,
+    secondary_dirs: u32,
     declaration: &Declaration,
 ) -> Decision<Result<(), String>> {
     let node_id = registration.node_id;
@@ -61,7 +61,7 @@ pub(super) fn register(
     {
         return Decision::without_records(Err(reason));
     }
-    let mut records = register_with_dirs(image, registration, further_dirs).records;
+    let mut records = register_with_dirs(image, registration, secondary_dirs).records;
     records.extend(declaration.records(image, node_id));
     Decision {
         records,

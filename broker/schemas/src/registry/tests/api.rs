@@ -254,7 +254,7 @@ fn values_must_match_live_version_of_subject() {
     ));
     assert!(matches!(
         check(&registry, true, &good[..5]),
-        Err((1, ValueError::Misfit(1, ValidationError::Wrong { .. })))
+        Err((1, ValueError::Mismatch(1, ValidationError::Wrong { .. })))
     ));
     registry.call("DELETE /subjects/t-value").unwrap();
     assert!(matches!(

@@ -54,7 +54,7 @@ impl StoredMembers {
             .find_map(|end| replay_files(&files, end, &meta.cluster_id).ok());
         let peer = |node: i32| {
             let broker = image.as_ref().and_then(|image| image.broker(node));
-            let is_lost = broker.and_then(|it| it.directory).is_some_and(|it| it.is_given_up());
+            let is_lost = broker.and_then(|it| it.directory).is_some_and(|it| it.is_abandoned());
             let address = broker.and_then(|it| it.endpoint(PEER_LISTENER)).cloned();
             (node != meta.node_id && !is_lost).then_some((node, address))
         };

@@ -55,8 +55,10 @@ pub(super) fn clean_up_unhosted_dirs(
     }
     let is_excluded = |group: GroupId| {
         let member = recovered.groups.get(&group).and_then(|state| state.member);
-        let refounded = image.partition(group).and_then(|assignment| assignment.refounded());
-        refounded.zip(member).is_some_and(|(it, member)| it.leaves_out(member))
+        let last_recovery = image.partition(group).and_then(|assignment| assignment.last_recovery());
+        last_recovery
+            .zip(member)
+            .is_some_and(|(it, member)| it.leaves_out(member))
     };
     let is_stray = |group: GroupId| match image.partition(group) {
         Some(assignment) => !assignment.replicas.contains(&node_id) && is_excluded(group),

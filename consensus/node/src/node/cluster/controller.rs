@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use consensus::{MembershipChange, member_of};
 
 use super::voters::has_all_voters;
-use crate::metadata::decide::{grow_internal_topics, note_founder, seeding, set_fenced};
+use crate::metadata::decide::{grow_internal_topics, record_bootstrap_node, seeding, set_fenced};
 use crate::metadata::image::Image;
 use crate::metadata::quorum::Quorum;
 use crate::node::Node;
@@ -24,7 +24,7 @@ pub(crate) fn metadata_members(image: &Image) -> Option<(Vec<u64>, Vec<u64>)> {
     let nodes = image.brokers().map(|broker| {
         let directory = broker.directory?;
         Some((
-            directory.is_given_up(),
+            directory.is_abandoned(),
             image.is_cordoned(broker.id),
             directory.epoch,
             broker.id,
@@ -161,7 +161,7 @@ impl Node {
         let (image, own_id) = (self.image(), self.meta.node_id);
         if identity.first == identity.own && image.broker(own_id).is_some_and(|broker| broker.directory.is_none()) {
             self.propose_or_warn("registering this node's data directory", |image| {
-                note_founder(image, own_id, identity.directory)
+                record_bootstrap_node(image, own_id, identity.directory)
             });
         }
         let target = match Quorum::of(&image) {

@@ -38,7 +38,7 @@ impl Node {
 
     /// Whether a node's process has exited and not restarted. This is detected long before the controller fences it.
     pub fn has_stopped(&self, node_id: i32) -> bool {
-        self.sessions.has_died(node_id)
+        self.sessions.has_exited(node_id)
             && !self.peers.connected().contains(&node_id)
             && !self.is_alive_by_gossip(node_id)
     }
@@ -49,6 +49,6 @@ impl Node {
     }
 
     pub(super) fn is_reachable(&self, node_id: i32) -> bool {
-        self.is_alive(node_id) && !self.sessions.has_died(node_id)
+        self.is_alive(node_id) && !self.sessions.has_exited(node_id)
     }
 }

@@ -58,7 +58,7 @@ impl Node {
         // If a reachable node were still the leader, the local replica would be following it.
         let has_resigned = |id| self.is_alive(id) && info.replicas.contains(&own);
         let is_trusted =
-            |id| self.sessions.seen_within(id, LEADER_STALE_AFTER_MS, now_ms) && !self.sessions.has_died(id);
+            |id| self.sessions.seen_within(id, LEADER_STALE_AFTER_MS, now_ms) && !self.sessions.has_exited(id);
         if claimant.is_some_and(|id| (is_trusted(id) && !has_resigned(id)) || self.is_alive_by_gossip(id)) {
             return claimant.map(leader);
         }
@@ -76,7 +76,7 @@ impl Node {
         };
         let is_offline = || info.member(id).is_none_or(|it| self.offline.get(group, it).is_some());
         match self.is_alive(id) {
-            _ if self.sessions.has_died(id) => PeerState::Dead,
+            _ if self.sessions.has_exited(id) => PeerState::Dead,
             true if is_offline() => PeerState::Offline,
             true => PeerState::Healthy,
             false if is_fenced() => PeerState::Fenced,

@@ -46,7 +46,7 @@ impl Node {
     }
 
     /// Call when a peer's process is known to have exited. The partitions that it led start elections immediately.
-    pub fn peer_died(&self, node_id: i32) {
+    pub fn on_peer_exit(&self, node_id: i32) {
         self.sessions.mark_dead(node_id);
         let image = self.image();
         self.hosted.for_each(|partition| {
@@ -95,14 +95,14 @@ impl Node {
                 }
             }
             Frame::Leads(reports) => self.peers.leaders().record(from, reports),
-            Frame::Stranded(offline) => self.on_offline_report(from, offline),
+            Frame::OfflineReport(offline) => self.on_offline_report(from, offline),
             Frame::Full => {
                 self.peers.full_disks.record(from, now_ms());
                 self.send_remote_states(from);
             }
             Frame::Lacking(group) => self.queue_install(group, from),
-            Frame::HandOver(_, STOPPING_SENTINEL) => self.peers.stopping.others.record(from, now_ms()),
-            Frame::HandOver(group, to) => self.on_transfer_request(group, to),
+            Frame::TransferLeadership(_, STOPPING_SENTINEL) => self.peers.stopping.others.record(from, now_ms()),
+            Frame::TransferLeadership(group, to) => self.on_transfer_request(group, to),
             Frame::Settled(group, partition_epoch) => self.complete_reassignment(group, partition_epoch),
             Frame::Alive(applied) => self.sessions.record_heartbeat(from, applied, now_ms()),
         }

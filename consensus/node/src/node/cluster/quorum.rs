@@ -13,7 +13,7 @@ pub struct QuorumMember {
     /// The member's log end offset.
     pub end: i64,
     /// The time of its last response, in Unix milliseconds; −1 for never.
-    pub heard_ms: i64,
+    pub last_contact_ms: i64,
     /// The time at which it was last caught up, in Unix milliseconds; −1 for never.
     pub full_ms: i64,
 }
@@ -34,16 +34,16 @@ impl Node {
                 seen_ms => wall_ms - now_ms.saturating_sub(seen_ms) as i64,
             };
             let seen = seen.iter().find(|seen| seen.member == member);
-            let (heard_ms, full_ms) = match seen {
+            let (last_contact_ms, full_ms) = match seen {
                 _ if member == metadata.member => (wall_ms, wall_ms),
-                Some(seen) => (to_wall_ms(seen.heard_ms), to_wall_ms(seen.full_ms)),
+                Some(seen) => (to_wall_ms(seen.last_contact_ms), to_wall_ms(seen.full_ms)),
                 None => (-1, -1),
             };
             Some(QuorumMember {
                 node_id: node_of(member)?,
                 votes: members.voters.contains(&member) || members.outgoing.contains(&member),
                 end,
-                heard_ms,
+                last_contact_ms,
                 full_ms,
             })
         });

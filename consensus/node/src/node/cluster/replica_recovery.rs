@@ -97,7 +97,7 @@ impl Node {
         let terms = survivors
             .iter()
             .map(|it| it.reach.term)
-            .chain(assignment.refounded().map(|it| it.term));
+            .chain(assignment.last_recovery().map(|it| it.term));
         let last_epoch = self
             .peers
             .leaders()

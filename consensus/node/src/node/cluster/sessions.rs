@@ -37,11 +37,11 @@ impl Default for Sessions {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Session {
     /// The arrival time, on the monotonic clock.
-    pub heard_ms: u64,
+    pub last_contact_ms: u64,
     /// The end offset of the metadata that the node has applied.
     pub applied: i64,
     /// The node's process is known to have exited since then.
-    pub has_died: bool,
+    pub has_exited: bool,
 }
 
 impl Sessions {
@@ -56,21 +56,21 @@ impl Sessions {
 
     pub(crate) fn record_heartbeat(&self, node_id: i32, applied: i64, now_ms: u64) {
         let session = Session {
-            heard_ms: now_ms,
+            last_contact_ms: now_ms,
             applied,
-            has_died: false,
+            has_exited: false,
         };
         self.by_node.lock().insert(node_id, session);
     }
 
     /// Records that a node's process has exited.
     pub(crate) fn mark_dead(&self, node_id: i32) {
-        self.by_node.lock().entry(node_id).or_default().has_died = true;
+        self.by_node.lock().entry(node_id).or_default().has_exited = true;
         self.gossip.remove(node_id);
     }
 
-    pub(crate) fn has_died(&self, node_id: i32) -> bool {
-        self.of(node_id).is_some_and(|session| session.has_died)
+    pub(crate) fn has_exited(&self, node_id: i32) -> bool {
+        self.of(node_id).is_some_and(|session| session.has_exited)
     }
 
     /// Returns a node's latest heartbeat.
@@ -81,7 +81,7 @@ impl Sessions {
     /// The nodes that have reported a later applied metadata offset.
     pub(super) fn nodes_ahead_of(&self, applied: i64) -> Vec<i32> {
         let sessions = self.by_node.lock();
-        let ahead = sessions.iter().filter(|(_, it)| it.applied > applied && !it.has_died);
+        let ahead = sessions.iter().filter(|(_, it)| it.applied > applied && !it.has_exited);
         ahead.map(|(node_id, _)| *node_id).collect()
     }
 
@@ -89,22 +89,22 @@ impl Sessions {
     pub(crate) fn reset(&self, nodes: impl Iterator<Item = i32>, now_ms: u64) {
         let mut sessions = self.by_node.lock();
         for node_id in nodes {
-            sessions.entry(node_id).or_default().heard_ms = now_ms;
+            sessions.entry(node_id).or_default().last_contact_ms = now_ms;
         }
     }
 
     pub(crate) fn seen_within(&self, node_id: i32, within_ms: u64, now_ms: u64) -> bool {
         self.of(node_id)
-            .is_some_and(|session| now_ms < session.heard_ms + within_ms)
+            .is_some_and(|session| now_ms < session.last_contact_ms + within_ms)
     }
 
     /// Whether a node has sent no heartbeat for `timeout_ms`. For an unknown node, the timer starts now.
     pub(crate) fn is_expired(&self, node_id: i32, timeout_ms: u64, now_ms: u64) -> bool {
         let mut sessions = self.by_node.lock();
         let session = sessions.entry(node_id).or_insert(Session {
-            heard_ms: now_ms,
+            last_contact_ms: now_ms,
             ..Session::default()
         });
-        now_ms.saturating_sub(session.heard_ms) >= timeout_ms
+        now_ms.saturating_sub(session.last_contact_ms) >= timeout_ms
     }
 }

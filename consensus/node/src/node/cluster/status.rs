@@ -82,7 +82,7 @@ fn cluster_status(view: &ClusterView<'_>) -> ClusterStatus {
     let nodes = view.image.brokers().map(|broker| NodeStatus {
         id: broker.id,
         lives: (view.is_alive)(broker.id),
-        is_to_be_replaced: broker.directory.is_some_and(|it| it.is_given_up()),
+        is_to_be_replaced: broker.directory.is_some_and(|it| it.is_abandoned()),
         ..NodeStatus::default()
     });
     let mut nodes: BTreeMap<_, _> = nodes.map(|node| (node.id, node)).collect();
@@ -249,7 +249,7 @@ impl Node {
     }
 
     /// Returns the reason if a node's data directory cannot be declared lost now: see
-    /// [`give_up`](crate::metadata::decide::give_up).
+    /// [`decommission_dir`](crate::metadata::decide::decommission_dir).
     pub fn decommission_error(&self, node_id: i32) -> Option<Refusal> {
         let status = self.standing();
         let node = status.nodes.iter().find(|node| node.id == node_id);
@@ -268,7 +268,7 @@ mod tests {
         let topic_id = Uuid::from_u128(9);
         let broker = |broker_id| {
             Record::RegisterBroker(RegisterBrokerRecord {
-                further_dirs: 0,
+                secondary_dirs: 0,
                 broker_id,
                 incarnation_id: Uuid::nil(),
                 broker_epoch: 1,

@@ -83,7 +83,7 @@ impl Node {
                 return true;
             };
             let mut own = members.iter().filter(|it| node_of(**it) == Some(*node));
-            !directory.is_given_up() && own.all(|it| *it == member_of(*node, directory.epoch))
+            !directory.is_abandoned() && own.all(|it| *it == member_of(*node, directory.epoch))
         };
         self.metadata_voters().into_iter().filter(is_usable).collect()
     }
@@ -128,7 +128,8 @@ impl Node {
                 in_sync_ms: now_ms,
                 probation_until_ms: 0,
             });
-            let is_in_sync = is_caught_up(member) && !node_of(member).is_some_and(|node| self.sessions.has_died(node));
+            let is_in_sync =
+                is_caught_up(member) && !node_of(member).is_some_and(|node| self.sessions.has_exited(node));
             let votes = members.voters.contains(&member);
             health.insert(member, history.observe(is_in_sync, votes, session_ms, now_ms));
             seen.members.insert(member, history);

@@ -18,7 +18,7 @@ impl Node {
     }
 
     /// The number of directories in `log.dirs` other than the first.
-    pub fn further_dirs(&self) -> u32 {
+    pub fn secondary_dirs(&self) -> u32 {
         self.context.dirs.configured as u32 - 1
     }
 

@@ -76,7 +76,7 @@ pub struct SeenFollower {
     /// The follower's Raft member id.
     pub member: u64,
     /// When the follower last responded.
-    pub heard_ms: u64,
+    pub last_contact_ms: u64,
     /// When the follower was last caught up.
     pub full_ms: u64,
 }
@@ -92,13 +92,13 @@ impl SeenFollower {
 
     /// Updates the timestamps. The follower is caught up if it has matched `target_index`.
     fn update(&mut self, follower: &Follower, target_index: u64, now_ms: u64) {
-        if follower.is_heard {
-            self.heard_ms = now_ms;
+        if follower.is_responsive {
+            self.last_contact_ms = now_ms;
         }
-        if now_ms >= self.heard_ms + FOLLOWER_TIMEOUT_MS {
+        if now_ms >= self.last_contact_ms + FOLLOWER_TIMEOUT_MS {
             // After it returns, the follower must catch up before it rejoins the ISR.
             self.full_ms = 0;
-        } else if follower.is_heard && follower.matched >= target_index {
+        } else if follower.is_responsive && follower.matched >= target_index {
             self.full_ms = now_ms;
         }
     }
@@ -168,7 +168,7 @@ impl Partition {
             return false;
         }
         _ = since_ms.compare_exchange(0, now_ms.max(1), Ordering::Relaxed, Ordering::Relaxed);
-        now_ms < since_ms.load(Ordering::Relaxed) + self.settings().catch_up.spared_ms
+        now_ms < since_ms.load(Ordering::Relaxed) + self.settings().catch_up.offline_grace_ms
     }
 
     /// On the leader, each follower's progress.
@@ -239,7 +239,7 @@ impl Partition {
             if state.followers.iter().all(|it| it.is_caught_up(now_ms)) && self.is_idle() {
                 state.checked_ms = now_ms;
                 for follower in &mut state.followers {
-                    (follower.heard_ms, follower.full_ms) = (now_ms, now_ms);
+                    (follower.last_contact_ms, follower.full_ms) = (now_ms, now_ms);
                 }
                 return None;
             }
@@ -265,7 +265,7 @@ impl Partition {
             let known = before.iter().find(|known| known.member == follower.member);
             let mut known = known.copied().unwrap_or(SeenFollower {
                 member: follower.member,
-                heard_ms: 0,
+                last_contact_ms: 0,
                 full_ms: 0,
             });
             known.update(&follower, target_index, now_ms);
@@ -309,14 +309,14 @@ mod tests {
     fn follower_is_in_sync_if_responsive_and_recently_caught_up() {
         let mut seen = SeenFollower {
             member: 2,
-            heard_ms: 0,
+            last_contact_ms: 0,
             full_ms: 0,
         };
-        let mut check = |now_ms, matched, is_heard| {
+        let mut check = |now_ms, matched, is_responsive| {
             let follower = Follower {
                 member: 2,
                 matched,
-                is_heard,
+                is_responsive,
             };
             seen.update(&follower, 10, now_ms);
             seen.is_in_sync(30_000, now_ms)

@@ -63,7 +63,7 @@ impl OpenPartition<'_> {
     pub(super) fn recover_unclean_from(&mut self, replica: Replica, term: u64) -> Result<(), ReplicaError> {
         tracing::warn!(dir = %self.files.dir.display(), end = replica.reader().end_offset(), "unclean recovery: the partition restarts from this replica's log");
         let is_read = replica.damage().is_none();
-        self.write_journal(replica.refound(&self.state, self.member, term))?;
+        self.write_journal(replica.unclean_recovery_records(&self.state, self.member, term))?;
         if is_read {
             self.stop = StopKind::Killed;
         }

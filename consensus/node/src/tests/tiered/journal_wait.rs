@@ -52,7 +52,7 @@ fn a_reassigned_replica_keeps_its_files_until_the_journal_has_its_removal() {
                 rack: None,
                 fenced: false,
                 directory: None,
-                further_dirs: 0,
+                secondary_dirs: 0,
             })
         };
         let moved = Record::PartitionChange(PartitionChangeRecord {

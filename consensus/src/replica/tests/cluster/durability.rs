@@ -119,7 +119,7 @@ fn await_active_followers(world: &mut World, leader: u64) {
         .unwrap()
         .followers()
         .iter()
-        .all(|it| it.is_heard)
+        .all(|it| it.is_responsive)
     {
         world.run_until(world.now + 20);
     }

@@ -65,7 +65,7 @@ fn group_grows_and_shrinks() {
         MembershipChange::Leave,
     ] {
         let refused = first.propose_membership(&invalid);
-        assert!(matches!(refused, Err(MembershipError::Misfit(_))), "{invalid:?}");
+        assert!(matches!(refused, Err(MembershipError::Mismatch(_))), "{invalid:?}");
     }
     propose_change(&mut world, &MembershipChange::AddLearner(2));
     world.run_until(world.now + 300);

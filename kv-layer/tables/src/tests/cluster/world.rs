@@ -229,7 +229,7 @@ impl World {
                         names: Keep::Random,
                     }),
                 }
-                self.processes().for_each(|it| it.node.peer_died(id));
+                self.processes().for_each(|it| it.node.on_peer_exit(id));
                 "dies".to_owned()
             }
             _ => return,

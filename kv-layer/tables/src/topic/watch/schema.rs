@@ -16,7 +16,7 @@ pub(super) fn decode(table: &Table, changes: &mut Vec<Change>, skip_invalid: boo
             let revision = row.revision;
             match codec.decode(&row.value)? {
                 Ok(json) => row.value = json,
-                Err(error @ SchemaError::Away(_)) => return Err(codec.decode_error(&row.key, error)),
+                Err(error @ SchemaError::Unreachable(_)) => return Err(codec.decode_error(&row.key, error)),
                 Err(_) if skip_invalid => {
                     let (key, expired) = (row.key.clone(), false);
                     change = Change::Delete { key, revision, expired };

@@ -55,7 +55,7 @@ impl Cluster {
         let image = self.node.image().clone();
         let nodes: Vec<i32> = image
             .replica_hosts()
-            .filter(|broker| broker.has_registered() && !broker.directory.is_some_and(|it| it.is_given_up()))
+            .filter(|broker| broker.has_registered() && !broker.directory.is_some_and(|it| it.is_abandoned()))
             .map(|broker| broker.id)
             .collect();
         let calls = nodes.into_iter().map(|node| async move {

@@ -152,8 +152,8 @@ impl Deliveries {
     pub(super) fn check_none_lost(&self, index: i32, records: &[Record]) -> Result<(), Broken> {
         for record in records.iter().filter(|record| self.is_deliverable(record)) {
             let state = self.states.get(&(index, record.offset));
-            let is_given_up = |state: &RecordState| state.is_rejected || state.deliveries >= DELIVERY_LIMIT;
-            if !state.is_some_and(|it| it.is_accepted || (is_given_up(it) && it.has_dead_letter == self.has_dlq)) {
+            let is_abandoned = |state: &RecordState| state.is_rejected || state.deliveries >= DELIVERY_LIMIT;
+            if !state.is_some_and(|it| it.is_accepted || (is_abandoned(it) && it.has_dead_letter == self.has_dlq)) {
                 return Err(Broken::new(
                     NONE_LOST,
                     format!("{record:?} of partition {index}: {state:?}"),
