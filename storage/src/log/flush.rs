@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use parking_lot::{MutexGuard, RwLockReadGuard};
+use parking_lot::{MutexGuard, RecursiveRwLockReadGuard};
 
 use super::error::{LogError, io_error};
 use super::files::{INDEX, LEADER_EPOCH_CHECKPOINT, SNAPSHOT, TIME_INDEX, parse_name};
@@ -122,7 +122,7 @@ pub struct CheckpointFiles<'a> {
     /// Blocks truncation of the log.
     _truncation_guard: MutexGuard<'a, u64>,
     /// Blocks release of the directory.
-    _dir_guard: RwLockReadGuard<'a, bool>,
+    _dir_guard: RecursiveRwLockReadGuard<'a, bool>,
 }
 
 impl CheckpointFiles<'_> {
