@@ -69,7 +69,7 @@ impl Proto {
             writer.write_message(&message, older, &[whole(bytes)], 0)
         })?;
         Ok(match json.strip_prefix('{') {
-            Some(rest) if names_type && file.2.as_ref() != Some(&message) => {
+            Some(rest) if names_type && file.1.as_ref() != Some(&message) => {
                 let comma = if rest == "}" { "" } else { "," };
                 format!(r#"{{"{MESSAGE_TYPE_MEMBER}":"{}"{comma}{rest}"#, message.full_name())
             }

@@ -8,6 +8,7 @@ use storage::log::LocalRetention;
 use super::Node;
 use crate::base::watchdog::{Pending, Work};
 use crate::maintenance::newest_timestamp;
+use crate::metadata::decide::is_table;
 use crate::metadata::image::Image;
 use crate::store::partition::Partition;
 

@@ -9,8 +9,9 @@ use storage::log::{Fetched, LogError, LogPosition, TimestampedOffset};
 use storage::planted::Bug;
 use tiered_storage::{Batches, ReadRequest, RemoteError};
 
+use crate::Isolation;
 use crate::node::Node;
-use crate::store::partition::{Isolation, Partition};
+use crate::store::partition::Partition;
 
 /// The result of a read across both tiers.
 #[derive(Debug)]

@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use storage::log::{Fetched, LogError, LogPosition};
 
-use super::{Isolation, Partition};
+use super::Partition;
+use crate::Isolation;
 
 /// Tracks recently written batches. They were validated on arrival and are read from the page cache, so fetches skip
 /// verification.
