@@ -51,6 +51,6 @@ def _run(pass_: Run, _: Broker) -> None:
 
 
 SUITES = [
-    Suite("schemas", "Schemas: serializers of Python and Go, Java's registry client", lambda: "2.16.2, 2.16.1, 7.5.3", _prepare,
+    Suite("schemas", "Schemas: serializers of Python and Go, Java's registry client", lambda: "2.17.0, 2.16.1, 7.5.3", _prepare,
           body=_run, restarts=False),
 ]

@@ -6,5 +6,5 @@ out=$(realpath -m ../../../../target/testcontainers)
 rm -rf "$out/jars"
 mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies -DoutputDirectory="$out/jars"
 javac -proc:none -cp "$out/jars/*" -d "$out" Start.java
-npm install --prefix "$out" --loglevel error --ignore-scripts --no-audit --no-fund @testcontainers/kafka@11.14.0
+npm install --prefix "$out" --loglevel error --ignore-scripts --no-audit --no-fund @testcontainers/kafka@12.2.0
 CGO_ENABLED=0 go build -C go -trimpath '-gcflags=all=-l -dwarf=false' -buildvcs=false -o "$out/start-go"
