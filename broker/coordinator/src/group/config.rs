@@ -1,10 +1,9 @@
 //! Broker properties and fixed limits of the group coordinator.
 
-use super::consumer::ConsumerConfig;
+use weir_settings::coordinators::{ConsumerConfig, ShareGroupConfig, StreamsConfig};
+
 use super::member_memory::MemberMemory;
 use super::offset_memory::OffsetMemory;
-use super::share::ShareGroupConfig;
-use super::streams::StreamsConfig;
 
 /// Settings of a shard; each field names the Kafka property that it comes from. Times are in milliseconds.
 #[derive(Debug, Clone)]
