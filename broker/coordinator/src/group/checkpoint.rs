@@ -41,7 +41,7 @@ impl Shard {
             }
         });
         self.applied = restored.inspect_err(|_| self.clear_committed_state())?;
-        restored
+        Ok(self.applied)
     }
 
     pub(super) fn clear_committed_state(&mut self) {

@@ -120,6 +120,6 @@ impl Machine for Shard {
     fn restore(&mut self, bytes: &[u8]) -> Result<i64, CheckpointError> {
         let restored = checkpoint::read(bytes, |_, key, value| self.replay(key, Some(value)));
         self.applied = restored.inspect_err(|_| self.entries.clear())?;
-        restored
+        Ok(self.applied)
     }
 }
