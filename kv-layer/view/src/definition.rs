@@ -202,17 +202,17 @@ impl Definition {
 
     /// Whether the view's keys are groups or fields, and not the source's keys.
     pub fn has_own_keys(&self) -> bool {
-        self.definition.is_aggregate() || !self.definition.key.is_empty()
+        self.is_aggregate() || !self.key.is_empty()
     }
 
     /// Whether the source's records are changes to rows, so that the rows are incomplete without its oldest records.
     pub fn reads_changes(&self) -> bool {
-        self.is_upsert || (self.definition.unwrap.is_some() && !self.has_own_keys())
+        self.is_upsert || (self.unwrap.is_some() && !self.has_own_keys())
     }
 
     /// Whether the view's log has state records, which hold source data that its rows do not show.
     pub fn has_state_records(&self) -> bool {
-        let filters_events = self.is_upsert && self.definition.unwrap.is_some() && self.definition.condition.is_some();
+        let filters_events = self.is_upsert && self.unwrap.is_some() && self.condition.is_some();
         self.retracts() || (self.keeps_filtered_rows && filters_events)
     }
 

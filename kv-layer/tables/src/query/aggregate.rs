@@ -82,7 +82,7 @@ impl Topic {
             }
             return Ok(());
         }
-        let matcher = Matcher::for_query(find, shape);
+        let matcher = Matcher::for_query(&find, shape);
         let mut matches = self.matches(&find, &matcher).await?;
         for _ in 0..find.limit.unwrap_or(usize::MAX) {
             let Some(row) = matches.next().await? else { break };
