@@ -13,8 +13,8 @@ use model::columns::bigdecimal::ToPrimitive;
 use model::columns::{ColumnType, Columns, Datum, Scalar, parse_decimal};
 
 use crate::mapper::SchemaDecoder;
-use crate::unwrap::{CHANGE_MARKS, DELETED_FIELD, Unwrap, UnwrapError, Unwrapper};
-use crate::{DecodeError, Definition, Envelope, Format, SourceRecord};
+use crate::unwrap::{CHANGE_MARKS, DELETED_FIELD, UnwrapError, Unwrapper};
+use crate::{DecodeError, Definition, Format, SourceRecord};
 
 /// A numeric event time has the unit in which it is within this many seconds after 1970: from 1973 to 5138.
 const PLAUSIBLE_SECONDS: std::ops::Range<i128> = 100_000_000..100_000_000_000;
@@ -66,11 +66,7 @@ pub(crate) struct Decoder {
 
 impl Decoder {
     pub(crate) fn new(definition: &Definition) -> Self {
-        let envelope = definition.unwrap.map(|envelope| match envelope {
-            Envelope::Connect => Unwrap::Connect,
-            Envelope::Debezium => Unwrap::Debezium,
-        });
-        let mut unwrapper = Unwrapper::new(envelope, definition.version);
+        let mut unwrapper = Unwrapper::new(definition.unwrap, definition.version);
         let clauses = definition.condition.iter().chain(&definition.group_by);
         let names = |mark: &str| clauses.clone().any(|it| it.contains(mark));
         unwrapper.applies_deleted_field &= !names(DELETED_FIELD);
@@ -78,7 +74,7 @@ impl Decoder {
             reads_marks: CHANGE_MARKS.into_iter().any(names),
             version: definition.version,
             format: definition.format,
-            has_envelope: envelope.is_some(),
+            has_envelope: definition.unwrap.is_some(),
             unwrapper,
         }
     }

@@ -1,6 +1,6 @@
 use schemas::registry::{SchemaCache, State};
 use serde_json::{Value, json};
-use weir_view::unwrap::{Event, Unwrap};
+use weir_view::unwrap::Event;
 use weir_view::{Definition, Envelope, Format, Sample, SourceRecord};
 
 use super::*;
@@ -34,7 +34,7 @@ fn view_row(state: &State, row: &Value) -> String {
 
 fn unwrapped(state: &State, value: &[u8]) -> String {
     let envelope = Values::new(state, &SchemaCache::default(), 0).envelope_of(value);
-    match Unwrap::Connect.value(envelope.unwrap().as_bytes()) {
+    match Envelope::Connect.value(envelope.unwrap().as_bytes()) {
         Ok(Event::Row { json, .. }) => String::from_utf8(json).unwrap(),
         other => panic!("{other:?}"),
     }

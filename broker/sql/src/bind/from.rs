@@ -6,6 +6,7 @@ use values::Type;
 
 use super::call::positional_argument;
 use super::names::{self, normalize_ident};
+use super::query::QueryOutput;
 use super::scope::{NamedColumn, Scope, find_column_in};
 use super::{Binder, Table, invalid, reject_clauses, unsupported};
 use crate::tree::{Kind, Mode, Op, Relation, Scalar, Subquery};
@@ -278,14 +279,8 @@ impl Binder<'_> {
 }
 
 fn new_from_item(relation: Relation, names: Vec<String>, name: String, alias: Option<&TableAlias>) -> Result<FromItem> {
-    let columns = names
-        .into_iter()
-        .zip(&relation.columns)
-        .map(|(name, column)| NamedColumn {
-            name,
-            value: column.to_scalar(),
-        });
-    let scope = aliased_scope(columns.collect(), name, alias)?;
+    let QueryOutput { relation, columns } = QueryOutput::new(relation, names);
+    let scope = aliased_scope(columns, name, alias)?;
     Ok((relation, scope))
 }
 

@@ -28,7 +28,7 @@ pub(super) struct BoundCte {
 }
 
 impl QueryOutput {
-    fn new(relation: Relation, names: Vec<String>) -> Self {
+    pub(super) fn new(relation: Relation, names: Vec<String>) -> Self {
         let columns = names
             .into_iter()
             .zip(&relation.columns)

@@ -23,7 +23,7 @@ pub use suggest::Suggestion;
 pub use time::parse_iso_date;
 
 use crate::condition::Lexer;
-use crate::{Error, FieldPath, KeyFields, Result, json};
+use crate::{Error, FieldPath, Result, json};
 
 /// The topic setting that holds a declaration.
 pub const SETTING: &str = "kv.columns";
@@ -84,16 +84,6 @@ impl Columns {
     /// The type of the column with this name.
     pub fn type_of(&self, name: &str) -> Option<ColumnType> {
         self.get(name).map(|column| column.ty)
-    }
-
-    /// The fields of the primary key. There are none if no key is declared.
-    pub fn key_fields(&self) -> KeyFields {
-        let is_unquoted = |ty: ColumnType| ty.scalar.is_number() || ty.scalar == Scalar::Boolean;
-        KeyFields::new(
-            self.key
-                .iter()
-                .map(|name| (name.as_str(), !self.type_of(name).is_some_and(is_unquoted))),
-        )
     }
 
     /// A declaration that fits the rows of both. It keeps this one's order and strictness, and has a key only if

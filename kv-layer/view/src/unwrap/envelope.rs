@@ -13,7 +13,7 @@ use super::{UnwrapError, find_field};
 const MAX_CACHED_SCHEMAS: usize = 8;
 
 /// A valid JSON document, split into its payload and the schema that came with it.
-pub(super) struct Envelope<'a> {
+pub(super) struct Message<'a> {
     schema: Option<Arc<ParsedSchema>>,
     pub(super) payload: &'a str,
 }
@@ -45,7 +45,7 @@ struct Seen {
     columns: Columns,
 }
 
-impl Envelope<'_> {
+impl Message<'_> {
     /// The row, with its logical types decoded.
     pub(super) fn decode(&self, row: &str) -> Result<String, UnwrapError> {
         let schema = self.schema.as_ref().map_or(Ok(&Schema::Plain), |it| it.row.as_ref());
@@ -69,18 +69,18 @@ impl SchemaCache {
     }
 
     /// `None` if `bytes` are not JSON.
-    pub(super) fn open<'a>(&self, bytes: &'a [u8]) -> Option<Envelope<'a>> {
+    pub(super) fn open<'a>(&self, bytes: &'a [u8]) -> Option<Message<'a>> {
         let text = str::from_utf8(bytes).ok()?.trim_ascii();
         if let Some(schema) = self.find(text)
             && let Some(payload) = text[schema.prefix.len()..].strip_suffix('}')
             && json::is_value(payload.as_bytes())
         {
             let (schema, payload) = (Some(schema), payload.trim_ascii());
-            return Some(Envelope { schema, payload });
+            return Some(Message { schema, payload });
         }
         let (schema, payload) = split(text)?;
         let schema = schema.map(|schema| self.get_or_parse(schema));
-        Some(Envelope { schema, payload })
+        Some(Message { schema, payload })
     }
 
     /// Columns that fit the rows of all schemas so far.

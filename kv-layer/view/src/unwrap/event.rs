@@ -8,9 +8,10 @@ use model::columns::Columns;
 use model::json;
 use twox_hash::XxHash3_128;
 
-use super::envelope::{Envelope, SchemaCache};
+use super::envelope::{Message, SchemaCache};
 use super::schema::Attributes;
-use super::{Unwrap, UnwrapError, find_field, has_placeholder, mongodb};
+use super::{UnwrapError, find_field, has_placeholder, mongodb};
+use crate::Envelope;
 use crate::decoder::{SourceEvent, SourcePosition};
 
 /// The field with which Debezium's flattening transformations mark a delete.
@@ -26,7 +27,7 @@ const BINLOG_OFFSET_BITS: u32 = 40;
 #[derive(Debug)]
 pub(crate) struct Unwrapper {
     /// Without one, only logical types are decoded.
-    envelope: Option<Unwrap>,
+    envelope: Option<Envelope>,
     /// The version of the view's definition.
     version: u32,
     /// Whether a row with [`DELETED_FIELD`] set is a delete.
@@ -40,12 +41,12 @@ pub(crate) struct Unwrapper {
 }
 
 impl Unwrapper {
-    pub(crate) fn new(envelope: Option<Unwrap>, version: u32) -> Self {
+    pub(crate) fn new(envelope: Option<Envelope>, version: u32) -> Self {
         Unwrapper {
             envelope,
             version,
-            applies_deleted_field: version >= 2 && envelope == Some(Unwrap::Connect),
-            value_schemas: SchemaCache::new((envelope == Some(Unwrap::Debezium)).then_some("after"), version >= 2),
+            applies_deleted_field: version >= 2 && envelope == Some(Envelope::Connect),
+            value_schemas: SchemaCache::new((envelope == Some(Envelope::Debezium)).then_some("after"), version >= 2),
             key_schemas: SchemaCache::default(),
             key_fields: OnceLock::new(),
             is_relational: AtomicBool::new(false),
@@ -58,7 +59,7 @@ impl Unwrapper {
         {
             return Ok(SourceEvent::Delete);
         }
-        if self.envelope == Some(Unwrap::Debezium) {
+        if self.envelope == Some(Envelope::Debezium) {
             return self.change_event(&envelope);
         }
         let row = envelope.decode(envelope.payload)?;
@@ -74,10 +75,10 @@ impl Unwrapper {
     }
 
     pub(super) fn may_be_mongodb(&self) -> bool {
-        self.version >= 2 && self.envelope == Some(Unwrap::Debezium) && !self.is_relational.load(Relaxed)
+        self.version >= 2 && self.envelope == Some(Envelope::Debezium) && !self.is_relational.load(Relaxed)
     }
 
-    fn change_event(&self, envelope: &Envelope<'_>) -> Result<SourceEvent<'static>, UnwrapError> {
+    fn change_event(&self, envelope: &Message<'_>) -> Result<SourceEvent<'static>, UnwrapError> {
         let fields = json::members(envelope.payload).ok_or(UnwrapError::NotAnObject("the change event"))?;
         let operation = find_field(&fields, "op").ok_or(UnwrapError::NotAChangeEvent)?;
         let source = find_field(&fields, "source").filter(|_| self.version >= 2);
@@ -110,7 +111,7 @@ impl Unwrapper {
         &self,
         what: &'static str,
         row: String,
-        envelope: &Envelope<'_>,
+        envelope: &Message<'_>,
         position: SourcePosition,
     ) -> Result<SourceEvent<'static>, UnwrapError> {
         if !json::is_object(row.as_bytes()) {
@@ -118,7 +119,7 @@ impl Unwrapper {
         }
         let may_be_partial = self
             .envelope
-            .is_some_and(|it| it == Unwrap::Debezium || self.version >= 2);
+            .is_some_and(|it| it == Envelope::Debezium || self.version >= 2);
         Ok(SourceEvent::Row {
             has_unavailable: may_be_partial && has_placeholder(&row),
             json: row.into_bytes().into(),

@@ -8,7 +8,8 @@ use super::{UnwrapError, Unwrapper, mongodb};
 use crate::mapper::join_key_parts;
 
 impl Unwrapper {
-    /// See [`Unwrap::key`](super::Unwrap::key).
+    /// The key as a table stores it: `{"id":7}` becomes `7`, and `{"shop":"a/b","id":7}` becomes `a%2Fb/7`. A key that is neither a
+    /// JSON object nor a JSON string, such as one from `StringConverter`, is unchanged.
     pub(crate) fn key<'k>(&self, key: &'k [u8]) -> Result<Cow<'k, [u8]>, UnwrapError> {
         let envelope = matches!(key, [b'{' | b'"', ..]).then(|| self.key_schemas.open(key));
         let Some(envelope) = envelope.flatten() else {

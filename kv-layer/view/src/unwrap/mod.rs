@@ -20,20 +20,12 @@ mod tests;
 
 use std::borrow::Cow;
 
+use crate::Envelope;
 use crate::decoder::SourceEvent;
 pub use columns::registered_columns;
 pub(crate) use envelope::split as split_envelope;
 pub(crate) use event::{CHANGE_MARKS, DELETED_FIELD, Unwrapper, is_flattened_change, is_marked_deleted};
 pub(crate) use unavailable::{fill_unavailable, has_placeholder};
-
-/// The format of a source topic's records.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Unwrap {
-    /// The output of Connect's `JsonConverter`: the payload is the row.
-    Connect,
-    /// Debezium's change events, written by that converter: `after` is the row.
-    Debezium,
-}
 
 /// What a record's value means for its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -84,13 +76,7 @@ pub enum UnwrapError {
     NullKey,
 }
 
-impl Unwrap {
-    /// The key as a table stores it: `{"id":7}` becomes `7`, and `{"shop":"a/b","id":7}` becomes `a%2Fb/7`. A key that is neither a
-    /// JSON object nor a JSON string, such as one from `StringConverter`, is unchanged.
-    pub fn key(self, key: &[u8]) -> Result<Cow<'_, [u8]>, UnwrapError> {
-        Unwrapper::new(Some(self), 1).key(key)
-    }
-
+impl Envelope {
     /// Interprets a value. A tombstone has none, and is left to the caller.
     pub fn value(self, json: &[u8]) -> Result<Event, UnwrapError> {
         Ok(match Unwrapper::new(Some(self), 1).event(json)? {

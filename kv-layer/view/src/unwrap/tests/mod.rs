@@ -7,11 +7,11 @@ use super::*;
 const DECIMAL: &str = "org.apache.kafka.connect.data.Decimal";
 
 fn key(key: &str) -> Result<String, UnwrapError> {
-    let flat = Unwrap::Debezium.key(key.as_bytes())?;
+    let flat = Unwrapper::new(Some(Envelope::Debezium), 1).key(key.as_bytes())?;
     Ok(String::from_utf8(flat.into_owned()).unwrap())
 }
 
-fn row(unwrap: Unwrap, value: &str) -> Result<String, UnwrapError> {
+fn row(unwrap: Envelope, value: &str) -> Result<String, UnwrapError> {
     match unwrap.value(value.as_bytes())? {
         Event::Row { json, .. } => Ok(String::from_utf8(json).unwrap()),
         other => panic!("{other:?} is not a row"),
@@ -24,7 +24,7 @@ fn record(attributes: &str, value: &str) -> String {
 }
 
 fn field(attributes: &str, value: &str) -> Result<String, UnwrapError> {
-    let row = row(Unwrap::Connect, &record(attributes, value))?;
+    let row = row(Envelope::Connect, &record(attributes, value))?;
     Ok(row[r#"{"f":"#.len()..row.len() - 1].to_owned())
 }
 
@@ -54,7 +54,10 @@ fn keys_are_flattened() {
     ] {
         assert_eq!(key(given).as_deref(), Ok(expected), "{given}");
     }
-    assert_eq!(Unwrap::Connect.key(b"{\xff").unwrap(), &b"{\xff"[..]);
+    assert_eq!(
+        Unwrapper::new(Some(Envelope::Connect), 1).key(b"{\xff").unwrap(),
+        &b"{\xff"[..]
+    );
     for given in ["{}", r#"{"a":1,"b":null}"#, r#"{"schema":null,"payload":null}"#] {
         assert_eq!(key(given), Err(UnwrapError::NullKey), "{given}");
     }
@@ -71,9 +74,9 @@ fn composite_keys_use_table_key_encoding() {
 #[test]
 fn rows_preserve_field_order_and_number_text() {
     let plain = r#"{"z":1.10,"big":123456789012345678901234567890,"a":{"y":"\u00e9"},"schema":{},"payload":1}"#;
-    assert_eq!(row(Unwrap::Connect, plain).unwrap(), plain);
+    assert_eq!(row(Envelope::Connect, plain).unwrap(), plain);
     let event = format!(r#"{{"before":null,"after":{plain},"op":"c"}}"#);
-    assert_eq!(row(Unwrap::Debezium, &event).unwrap(), plain);
+    assert_eq!(row(Envelope::Debezium, &event).unwrap(), plain);
 }
 
 #[test]
@@ -90,7 +93,7 @@ fn operations_become_events() {
         (r#"{"op":"d""#, Err(UnwrapError::NotJson)),
         ("", Err(UnwrapError::NotJson)),
     ] {
-        assert_eq!(Unwrap::Debezium.value(value.as_bytes()), expected, "{value}");
+        assert_eq!(Envelope::Debezium.value(value.as_bytes()), expected, "{value}");
     }
 }
 
@@ -185,7 +188,7 @@ fn malformed_records_are_errors() {
     let deep = r#""type":"array","items":{"#.repeat(40) + r#""type":"int8""# + &"}".repeat(40);
     assert!(error(&deep, "[]").ends_with("nested too deeply"));
     assert_eq!(
-        row(Unwrap::Connect, r#"{"schema":{"type":"string"},"payload":"a line"}"#),
+        row(Envelope::Connect, r#"{"schema":{"type":"string"},"payload":"a line"}"#),
         Err(UnwrapError::NotAnObject("the payload"))
     );
 }

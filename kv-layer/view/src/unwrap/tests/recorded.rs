@@ -26,13 +26,13 @@ fn postgresql_types_are_decoded() {
         r#""h":{"a":"b"},"e":"a","bits":"qgI=","p":{"x":1.0,"y":2.0,"wkb":"AQEAAAAAAAAAAADwPwAAAAAAAABA","srid":null},"#,
         r#""js":[{"a": 1}]}"#,
     ];
-    assert_eq!(row(Unwrap::Debezium, value).unwrap(), expected.concat());
+    assert_eq!(row(Envelope::Debezium, value).unwrap(), expected.concat());
 }
 
 #[test]
 fn infinite_times_decode_as_infinity() {
     for name in ["infinity", "-infinity"] {
-        let row: Value = serde_json::from_str(&row(Unwrap::Debezium, recorded(name).1).unwrap()).unwrap();
+        let row: Value = serde_json::from_str(&row(Envelope::Debezium, recorded(name).1).unwrap()).unwrap();
         for column in ["d", "ts", "ts3", "tz"] {
             assert_eq!(row[column], name, "{column}");
         }
@@ -49,7 +49,7 @@ fn every_form_of_the_placeholder_is_filled() {
         let Ok(Event::Row {
             json,
             has_unavailable: true,
-        }) = Unwrap::Debezium.value(value.as_bytes())
+        }) = Envelope::Debezium.value(value.as_bytes())
         else {
             panic!("no placeholder was found");
         };
@@ -63,7 +63,7 @@ fn every_form_of_the_placeholder_is_filled() {
 
 #[test]
 fn decodes_composite_key_delete_truncate_and_message() {
-    let event = |name| Unwrap::Debezium.value(recorded(name).1.as_bytes()).unwrap();
+    let event = |name| Envelope::Debezium.value(recorded(name).1.as_bytes()).unwrap();
     assert_eq!(key(recorded("composite").0).unwrap(), "a%2Fb/2026-05-01/7.50");
     assert_eq!(
         event("composite"),
@@ -81,17 +81,17 @@ fn decodes_composite_key_delete_truncate_and_message() {
 fn flattened_debezium_events_unwrap_only_as_connect_records() {
     let value = recorded("flat").1;
     assert_eq!(
-        row(Unwrap::Connect, value).unwrap(),
+        row(Envelope::Connect, value).unwrap(),
         r#"{"id":7,"d":"2026-05-01","t":"09:30:00.250","ts":"2026-05-01T09:30:00.250Z","price":-7.50}"#
     );
-    assert_eq!(row(Unwrap::Debezium, value), Err(UnwrapError::NotAChangeEvent));
+    assert_eq!(row(Envelope::Debezium, value), Err(UnwrapError::NotAChangeEvent));
     let delete = recorded("flat delete").1;
-    assert_eq!(Unwrap::Connect.value(delete.as_bytes()), Ok(Event::Delete));
+    assert_eq!(Envelope::Connect.value(delete.as_bytes()), Ok(Event::Delete));
 }
 
 #[test]
 fn the_columns_of_a_schema_fit_its_decoded_rows() {
-    let unwrapper = Unwrapper::new(Some(Unwrap::Debezium), 2);
+    let unwrapper = Unwrapper::new(Some(Envelope::Debezium), 2);
     for name in ["types", "infinity", "-infinity"] {
         let Ok(SourceEvent::Row {
             json,
