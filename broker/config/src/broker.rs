@@ -189,15 +189,13 @@ pub struct GroupsConfig {
 #[derive(Debug, Clone, PartialEq)]
 pub struct OffsetsConfig {
     pub topic_num_partitions: i32,
-    /// The configured value. See [`OffsetsConfig::replication_factor`] for the effective value.
+    /// The configured value. A topic gets at most as many replicas as there are brokers.
     pub topic_replication_factor: i16,
-    pub topic_segment_bytes: i32,
     /// `offsets.retention.minutes`, in milliseconds.
     pub retention_ms: i64,
     pub retention_check_interval_ms: u64,
     /// `offset.metadata.max.bytes`.
     pub metadata_max_bytes: usize,
-    pub load_buffer_size: usize,
     pub commit_timeout_ms: u64,
 }
 
@@ -208,29 +206,6 @@ pub struct TransactionsConfig {
     pub verifies_partitions: bool,
     /// `transaction.state.log.replication.factor`.
     pub topic_replication_factor: i16,
-}
-
-impl OffsetsConfig {
-    /// The replication factor of `__consumer_offsets`: the configured value, capped at the number of brokers.
-    pub fn replication_factor(&self, brokers: usize) -> i16 {
-        self.topic_replication_factor
-            .min(i16::try_from(brokers.max(1)).unwrap_or(i16::MAX))
-    }
-
-    /// The overrides that `__consumer_offsets` is created with.
-    pub fn topic_overrides(&self) -> Overrides {
-        const MIN_SEGMENT_BYTES: i32 = 1 << 20;
-        let segment = if self.topic_segment_bytes < MIN_SEGMENT_BYTES {
-            "internal.segment.bytes"
-        } else {
-            "segment.bytes"
-        };
-        BTreeMap::from([
-            ("cleanup.policy".to_owned(), "compact".to_owned()),
-            ("compression.type".to_owned(), "producer".to_owned()),
-            (segment.to_owned(), self.topic_segment_bytes.to_string()),
-        ])
-    }
 }
 
 impl BrokerConfig {
@@ -315,11 +290,9 @@ impl BrokerConfig {
                 topic_num_partitions: settings.int("offsets.topic.num.partitions"),
                 topic_replication_factor: i16::try_from(settings.long("offsets.topic.replication.factor"))
                     .expect("validated as a SHORT"),
-                topic_segment_bytes: settings.int("offsets.topic.segment.bytes"),
                 retention_ms: settings.long("offsets.retention.minutes") * 60_000,
                 retention_check_interval_ms: unsigned_setting(&settings, "offsets.retention.check.interval.ms"),
                 metadata_max_bytes: settings.count("offset.metadata.max.bytes"),
-                load_buffer_size: settings.count("offsets.load.buffer.size"),
                 commit_timeout_ms: unsigned_setting(&settings, "offsets.commit.timeout.ms"),
             },
             transactions: TransactionsConfig::new(&settings),

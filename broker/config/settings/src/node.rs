@@ -54,7 +54,6 @@ pub struct CleanerConfig {
 #[derive(Debug, Clone, PartialEq)]
 pub struct ProducersConfig {
     pub id_expiration_ms: u64,
-    pub id_expiration_check_interval_ms: u64,
     /// `weir.max.producer.ids.per.partition`.
     pub max_ids_per_partition: usize,
     /// `weir.max.producer.ids`.
@@ -90,7 +89,6 @@ impl NodeConfig {
             },
             producers: ProducersConfig {
                 id_expiration_ms: unsigned("producer.id.expiration.ms"),
-                id_expiration_check_interval_ms: unsigned("producer.id.expiration.check.interval.ms"),
                 max_ids_per_partition: settings.count("weir.max.producer.ids.per.partition"),
                 max_ids: settings.scaled_count("weir.max.producer.ids"),
             },

@@ -64,9 +64,6 @@ fn defaults_to_loopback_and_a_local_data_directory() {
     assert_eq!(config.network.max_request_bytes, 8 << 20);
     assert_eq!(config.groups.initial_rebalance_delay_ms, 3000);
     assert_eq!(config.offsets.retention_ms, 7 * 24 * 3_600_000);
-    assert_eq!(config.offsets.replication_factor(1), 1);
-    assert_eq!(config.offsets.replication_factor(2), 2);
-    assert_eq!(config.offsets.replication_factor(5), 3);
     assert!(!config.topics.defaults.write_caching);
     assert_eq!(config.warnings(), Vec::<String>::new());
 }
@@ -425,7 +422,6 @@ fn parses_connection_and_size_limits() {
         ("queued.max.request.bytes", "-1"),
         ("socket.receive.buffer.bytes", "-1"),
         ("socket.request.max.bytes", "1000"),
-        ("offsets.topic.segment.bytes", "1000"),
     ]);
     let per_ip: Vec<_> = config.network.max_connections_per_ip_overrides.into_iter().collect();
     assert_eq!(
@@ -440,9 +436,6 @@ fn parses_connection_and_size_limits() {
     assert_eq!(config.network.queued_max_request_bytes, None);
     assert_eq!(config.network.socket_receive_buffer_bytes, None);
     assert_eq!(config.network.max_request_bytes, 1000);
-    let offsets_topic = config.offsets.topic_overrides();
-    assert_eq!(offsets_topic["internal.segment.bytes"], "1000");
-    crate::topic::validate(broker(&[]).settings(), &offsets_topic).unwrap();
 }
 
 #[test]

@@ -126,11 +126,6 @@ impl Shard {
         self.groups.contains_key(group_id)
     }
 
-    /// Replaces the settings. They apply only to future events.
-    pub fn set_config(&mut self, config: GroupConfig) {
-        self.runtime.config = config;
-    }
-
     /// Returns the group, creating it if necessary.
     pub(super) fn get_or_create_group(&mut self, group_id: &str) -> &mut Group {
         // Two look-ups, so that the usual case copies no string.
