@@ -43,7 +43,7 @@ pub(super) fn check_served(clients: &OldClients, info: &ConnectionInfo, header: 
         return;
     }
     let (api, version) = (header.api.name, header.api_version);
-    let client_id = header.client_id.unwrap_or_default();
+    let client_id = header.client_id.as_deref().unwrap_or_default();
     if let Some(client_id) = clients.served.record(client_id, api, version, Instant::now()) {
         tracing::info!(
             client_id, api, version, peer = %info.peer,
