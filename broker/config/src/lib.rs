@@ -11,11 +11,11 @@
 mod advertised;
 mod authorization;
 pub mod broker;
-mod broker_schema;
+mod change_validation;
 pub mod client_metrics;
 mod cluster;
-mod config_schema;
 mod controller_listener;
+mod controller_lookups;
 pub mod describe;
 mod dynamic_change;
 pub mod effective;
@@ -52,9 +52,9 @@ mod tests;
 
 pub use authorization::{AccessConfig, AuditTarget};
 pub use broker::{BrokerConfig, GatewaysConfig};
-pub use broker_schema::BrokerSchema;
+pub use change_validation::BrokerSchema;
 pub use cluster::{BootstrapNode, ClusterConfig, PeerTls, TransferRates};
-pub use config_schema::ConfigSchema;
+pub use controller_lookups::ConfigSchema;
 pub use describe::ConfigEntry;
 pub use key_source::KeySource;
 pub use listeners::Listener;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use model::columns::Columns;
 use schemas::registry::Values;
 use uuid::Uuid;
-use weir_view::unwrap::registered_columns;
+use weir_view::debezium::registered_columns;
 
 use super::Registry;
 use super::cache::RegistryCache;

@@ -18,5 +18,5 @@ pub mod versions;
 pub use client::{ErrorCode, schema};
 pub use header::{HeaderError, RequestHeader};
 pub use response::{BodyWriter, EncodeError, Part, Response};
-pub use storage::primitives::{DecodeError, Reader, Writer};
+pub use storage::kafka_encoding::{DecodeError, Reader, Writer};
 pub use versions::ApiSpec;

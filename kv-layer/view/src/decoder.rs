@@ -12,8 +12,8 @@ use model::Found;
 use model::columns::bigdecimal::ToPrimitive;
 use model::columns::{ColumnType, Columns, Datum, Scalar, parse_decimal};
 
+use crate::debezium::{CHANGE_MARKS, DELETED_FIELD, UnwrapError, Unwrapper};
 use crate::mapper::SchemaDecoder;
-use crate::unwrap::{CHANGE_MARKS, DELETED_FIELD, UnwrapError, Unwrapper};
 use crate::{DecodeError, Definition, Format, SourceRecord};
 
 /// A numeric event time has the unit in which it is within this many seconds after 1970: from 1973 to 5138.

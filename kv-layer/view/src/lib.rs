@@ -12,6 +12,7 @@
 
 mod change;
 mod checkpoint;
+pub mod debezium;
 mod declaration;
 mod decoder;
 mod definition;
@@ -32,7 +33,6 @@ mod tally;
 mod tests;
 mod totals;
 mod typed;
-pub mod unwrap;
 mod varint;
 mod writer;
 

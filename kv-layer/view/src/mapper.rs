@@ -9,11 +9,11 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use model::{FieldPath, KeyFormat, KeyPartitioner, Picker, SkipReason};
 
+use crate::debezium::{is_flattened_change, is_marked_deleted};
 use crate::decoder::{Decoder, SourceEvent, SourceKey, SourcePosition};
 use crate::definition::{Measure, column_name, parse_fields};
 use crate::origin::Origin;
 use crate::pseudonym::Pseudonyms;
-use crate::unwrap::{is_flattened_change, is_marked_deleted};
 use crate::varint::put_bytes;
 use crate::{
     CHECKPOINT_KEY, Change, ChangeKind, Definition, DefinitionError, Envelope, Format, MappedBatch, STATE_KEY_PREFIX,

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use model::columns::Columns;
 use model::{FieldPath, KeyFormat, json};
 
+use crate::debezium::{is_flattened_change, split_envelope};
 use crate::decoder::{Decoder, SourceEvent};
 use crate::mapper::SchemaDecoder;
-use crate::unwrap::{is_flattened_change, split_envelope};
 use crate::{
     Checkpoint, Definition, Envelope, FoldContext, Format, MappedBatch, Mapper, OnError, Position, ShareBuilder,
     SourceBounds, SourceRecord, State, ViewRecord, Writer, is_reserved_key,

@@ -83,7 +83,7 @@ UNITS = {
 
 @dataclass(frozen=True)
 class Setting:
-    """A row of properties.tsv."""
+    """A row of definitions.tsv."""
 
     scope: str
     name: str
@@ -120,7 +120,7 @@ def page() -> str:
 
 
 def _read_table() -> list[Setting]:
-    (path,) = subprocess.check_output(["git", "ls-files", "*/properties.tsv"], cwd=PROJECT, text=True).splitlines()
+    (path,) = subprocess.check_output(["git", "ls-files", "*/definitions.tsv"], cwd=PROJECT, text=True).splitlines()
     lines = (PROJECT / path).read_text(encoding="utf-8").splitlines()
     return [Setting(*line.split("\t")) for line in lines if line and not line.startswith("#")]
 

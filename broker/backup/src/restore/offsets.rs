@@ -16,7 +16,7 @@ use client::admin::TopicPartition;
 use jiff::Timestamp;
 use node::{Seed, SeedLog};
 use storage::compression::Codec;
-use storage::primitives::{DecodeError, Reader};
+use storage::kafka_encoding::{DecodeError, Reader};
 use storage::record_batch::{BatchBuilder, BatchHeader, Record, Records};
 use tables::WatchPlace;
 use uuid::Uuid;

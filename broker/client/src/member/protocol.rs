@@ -8,7 +8,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition as Assigned;
 use kafka_protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 use kafka_protocol::protocol::Encodable;
-use storage::primitives::{DecodeError, Reader};
+use storage::kafka_encoding::{DecodeError, Reader};
 
 use crate::admin::TopicPartition;
 use crate::{str_bytes, topic_name};

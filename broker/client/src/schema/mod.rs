@@ -13,7 +13,7 @@ mod validate;
 use std::sync::{LazyLock, OnceLock};
 
 use bytes::Buf;
-use storage::primitives::DecodeError;
+use storage::kafka_encoding::DecodeError;
 
 use plan::ValidationStep;
 

@@ -4,7 +4,7 @@
 //! are rejected, because the codec would then read counts that were never validated.
 
 use bytes::Buf;
-use storage::primitives::{DecodeError, read_count, read_length, read_varint, remaining_after, skip};
+use storage::kafka_encoding::{DecodeError, read_count, read_length, read_varint, remaining_after, skip};
 
 use super::plan::ValidationStep;
 

@@ -2,7 +2,7 @@
 //! An embedded database needs no more; `weir-config` adds what only a broker has.
 //!
 //! Invariant: every property that a user sets, known or not, is applied, ignored with a warning, or rejected with a
-//! reason. `properties.tsv`, read by [`properties`], gives each property's treatment, type, default and validation.
+//! reason. `definitions.tsv`, read by [`properties`], gives each property's treatment, type, default and validation.
 
 #![forbid(unsafe_code)]
 

@@ -1,6 +1,6 @@
 //! The table of properties: Kafka 4.4's, as its brokers report and check them, and Weir's own.
 //!
-//! Invariant: every row of `properties.tsv` parses and its default passes its own check (tested), so that nothing that
+//! Invariant: every row of `definitions.tsv` parses and its default passes its own check (tested), so that nothing that
 //! reads the table can fail at run time.
 
 use std::collections::BTreeMap;
@@ -31,11 +31,11 @@ struct PropertyTable {
 
 static TABLE: LazyLock<PropertyTable> = LazyLock::new(|| {
     let mut table = PropertyTable::default();
-    for row in include_str!("properties.tsv")
+    for row in include_str!("definitions.tsv")
         .lines()
         .filter(|row| !row.starts_with('#'))
     {
-        let property = Property::from_row(row).expect("every row of properties.tsv parses, a test reads them all");
+        let property = Property::from_row(row).expect("every row of definitions.tsv parses, a test reads them all");
         let section = match property.scope {
             Scope::Broker | Scope::BrokerInternal | Scope::Retired => &mut table.broker,
             Scope::Topic | Scope::TopicInternal => &mut table.topic,

@@ -122,6 +122,7 @@ reasons! {
     Coordinator = "coordinator", "the group coordinator has no such setting";
     GroupProtocol = "group-protocol", "it tunes Kafka's own implementation of share groups";
     JavaTls = "java-tls", "TLS is built in and does not use Java providers, factories or algorithms";
+    Jitter = "jitter", "segments roll without jitter";
     Kerberos = "kerberos", "listeners need no Kerberos tickets, and links get theirs when they connect";
     Logging = "logging", "logging is configured with --log and --log-format";
     MetadataQuorum = "metadata-quorum", "the metadata quorum is built into the node and has no settings";
@@ -227,7 +228,7 @@ impl Property {
         self.kind == ConfigType::Password
     }
 
-    /// Reads a row of `properties.tsv`.
+    /// Reads a row of `definitions.tsv`.
     pub(super) fn from_row(row: &'static str) -> Option<Self> {
         let mut columns = row.split('\t');
         let scope = match columns.next()? {

@@ -189,7 +189,6 @@ pub struct TopicConfig {
     /// Overridden by `internal.segment.bytes`.
     pub segment_bytes: i32,
     pub segment_index_bytes: i32,
-    pub segment_jitter_ms: i64,
     pub segment_ms: i64,
     pub weir_link: Option<String>,
     pub weir_schema_registry: bool,
@@ -262,7 +261,6 @@ impl TopicConfig {
                 "segment.bytes"
             }),
             segment_index_bytes: values.int("segment.index.bytes"),
-            segment_jitter_ms: values.long("segment.jitter.ms"),
             segment_ms: values.long("segment.ms"),
             weir_link: values.value("weir.link").to_text(),
             weir_schema_registry: values.value("weir.schema.registry") == Value::Bool(true),
@@ -352,7 +350,7 @@ impl Effective<'_> {
     }
 
     pub(super) fn value(&self, name: &str) -> Value {
-        let property = properties::topic_property(name).expect("the topic property is in properties.tsv");
+        let property = properties::topic_property(name).expect("the topic property is in definitions.tsv");
         self.overridden(property).unwrap_or_else(|| self.inherited(property))
     }
 

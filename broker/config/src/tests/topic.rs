@@ -28,7 +28,6 @@ fn topic_defaults_match_kafka() {
     assert_eq!(config.retention_bytes, -1);
     assert_eq!(config.segment_ms, 604_800_000);
     assert_eq!(config.segment_bytes, 1 << 30);
-    assert_eq!(config.segment_jitter_ms, 0);
     assert!((config.min_cleanable_dirty_ratio - 0.5).abs() < f64::EPSILON);
 }
 
@@ -65,10 +64,6 @@ fn milliseconds_take_precedence_over_minutes_and_hours() {
     assert_eq!(
         topic(&[("log.roll.hours", "2"), ("log.roll.ms", "9")], &[]).segment_ms,
         9
-    );
-    assert_eq!(
-        topic(&[("log.roll.jitter.hours", "1")], &[]).segment_jitter_ms,
-        3_600_000
     );
     assert_eq!(topic(&[("log.flush.scheduler.interval.ms", "5")], &[]).flush_ms, 5);
     assert_eq!(

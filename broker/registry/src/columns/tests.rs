@@ -1,6 +1,6 @@
 use schemas::registry::{SchemaCache, State};
 use serde_json::{Value, json};
-use weir_view::unwrap::Event;
+use weir_view::debezium::Event;
 use weir_view::{Definition, Envelope, Format, Sample, SourceRecord};
 
 use super::*;

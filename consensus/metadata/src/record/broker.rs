@@ -4,7 +4,7 @@
 //! supports every feature it was built with. The id of its first log directory uses Kafka's tagged field for directory
 //! ids. A Weir-specific tagged field holds its replica epoch in the metadata group.
 
-use storage::primitives::{Reader, Writer};
+use storage::kafka_encoding::{Reader, Writer};
 use uuid::Uuid;
 
 use super::wire::{Field, encoded, impl_v0_body, write_tagged_fields};

@@ -1,6 +1,6 @@
 //! `ClientQuotaRecord` (api key 14, version 0).
 
-use storage::primitives::{DecodeError, Reader, Writer};
+use storage::kafka_encoding::{DecodeError, Reader, Writer};
 
 use super::RecordError;
 use super::wire::{Field, impl_v0_body};

@@ -31,7 +31,7 @@ mod wire;
 pub(crate) mod tests;
 
 use bytes::{Bytes, BytesMut};
-use storage::primitives::{DecodeError, Reader, Writer};
+use storage::kafka_encoding::{DecodeError, Reader, Writer};
 
 pub use acl::{AccessControlEntryRecord, RemoveAccessControlEntryRecord};
 pub use broker::{BrokerEndpoint, Directory, RegisterBrokerRecord, UnregisterBrokerRecord};
@@ -43,7 +43,7 @@ pub use feature::FeatureLevelRecord;
 pub use partition::{PartitionChangeRecord, PartitionRecord, Renewal, eligible_leaders};
 pub use producer_ids::ProducerIdsRecord;
 pub use snapshot_part::SnapshotPart;
-pub use storage::primitives::MAX_STRING_LEN;
+pub use storage::kafka_encoding::MAX_STRING_LEN;
 pub use topic::{RemoveTopicRecord, TopicRecord};
 
 use super::image::ResourceType;

@@ -3,7 +3,7 @@
 //! Skipped when read, because Weir does not use them: log directory ids, eligible leader replicas and the leader
 //! recovery state (Raft elects the leaders).
 
-use storage::primitives::{Reader, Writer};
+use storage::kafka_encoding::{Reader, Writer};
 use uuid::Uuid;
 
 use super::wire::{encoded, write_tagged_fields};

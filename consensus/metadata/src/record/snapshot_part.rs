@@ -19,7 +19,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use storage::primitives::Reader;
+use storage::kafka_encoding::Reader;
 
 use super::wire::{encoded, write_tagged_fields};
 use super::{Body, FRAME_VERSION, NoOp, RecordError};

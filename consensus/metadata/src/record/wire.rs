@@ -1,7 +1,7 @@
 //! The fields of metadata records, which all use the flexible encoding (KIP-482).
 
 use bytes::{BufMut, Bytes, BytesMut};
-use storage::primitives::{DecodeError, MAX_STRING_LEN, Reader, Writer};
+use storage::kafka_encoding::{DecodeError, MAX_STRING_LEN, Reader, Writer};
 use uuid::Uuid;
 
 use super::RecordError;
@@ -79,13 +79,13 @@ macro_rules! impl_v0_body {
             const WRITE_VERSION: u32 = 0;
             const HIGHEST_VERSION: u32 = 0;
 
-            fn write(&self, out: &mut storage::primitives::Writer) -> Result<(), $crate::record::RecordError> {
+            fn write(&self, out: &mut storage::kafka_encoding::Writer) -> Result<(), $crate::record::RecordError> {
                 $($crate::record::wire::Field::write(&self.$field, out)?;)*
                 out.no_tagged_fields();
                 Ok(())
             }
 
-            fn read(input: &mut storage::primitives::Reader<'_>, _version: u32) -> Result<Self, $crate::record::RecordError> {
+            fn read(input: &mut storage::kafka_encoding::Reader<'_>, _version: u32) -> Result<Self, $crate::record::RecordError> {
                 let record = Self { $($field: $crate::record::wire::Field::read(input)?),* };
                 input.skip_tagged_fields()?;
                 Ok(record)

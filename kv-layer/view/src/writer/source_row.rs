@@ -2,9 +2,9 @@
 
 use std::borrow::Cow;
 
+use crate::debezium::{fill_unavailable, has_placeholder};
 use crate::mapper::Contribution;
 use crate::origin::Origin;
-use crate::unwrap::{fill_unavailable, has_placeholder};
 use crate::varint::get_bytes;
 use crate::{Change, ChangeKind, FormatError, Mapper, Paused};
 

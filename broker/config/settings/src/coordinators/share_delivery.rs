@@ -47,7 +47,7 @@ pub struct Rules {
 }
 
 impl Default for Rules {
-    /// The defaults in `properties.tsv`.
+    /// The defaults in `definitions.tsv`.
     fn default() -> Self {
         Rules {
             lock_ms: 30_000,

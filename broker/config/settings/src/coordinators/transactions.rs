@@ -15,7 +15,7 @@ pub struct TransactionConfig {
 }
 
 impl Default for TransactionConfig {
-    /// The defaults in `properties.tsv`.
+    /// The defaults in `definitions.tsv`.
     fn default() -> Self {
         TransactionConfig {
             max_timeout_ms: 900_000,
