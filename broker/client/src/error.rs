@@ -17,8 +17,6 @@ impl ErrorCode {
     pub const UNKNOWN_TOPIC_OR_PARTITION: Self = Self(ResponseError::UnknownTopicOrPartition.code());
     pub const LEADER_NOT_AVAILABLE: Self = Self(ResponseError::LeaderNotAvailable.code());
     pub const NOT_LEADER_OR_FOLLOWER: Self = Self(ResponseError::NotLeaderOrFollower.code());
-    /// The request may still have taken effect.
-    pub const REQUEST_TIMED_OUT: Self = Self(ResponseError::RequestTimedOut.code());
     pub const OFFSET_OUT_OF_RANGE: Self = Self(ResponseError::OffsetOutOfRange.code());
     pub const NOT_COORDINATOR: Self = Self(ResponseError::NotCoordinator.code());
     pub const UNKNOWN_MEMBER_ID: Self = Self(ResponseError::UnknownMemberId.code());

@@ -273,17 +273,8 @@ impl Schema {
     }
 
     /// Encodes a row; the inverse of [`Schema::to_row`]. `previous` is the valid payload that it updates, with its
-    /// schema. What the update leaves unchanged keeps its bytes.
-    pub fn payload_of(
-        &self,
-        row: &[u8],
-        previous: Option<(&Schema, &[u8])>,
-        budget: &mut WorkBudget,
-    ) -> Result<Vec<u8>, ValidationError> {
-        self.encode(row, previous, true, budget)
-    }
-
-    /// Unless `is_update`, a changed row replaces `previous` with its unknown fields.
+    /// schema. What the update leaves unchanged keeps its bytes. Unless `is_update`, a changed row replaces `previous` with its unknown
+    /// fields.
     pub(crate) fn encode(
         &self,
         row: &[u8],

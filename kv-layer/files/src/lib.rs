@@ -48,10 +48,7 @@ pub use error::{At, Error, Result, listed, quoted};
 pub use field::Field;
 pub use field_types::FieldTypes;
 pub use format::Format;
-pub use import::{
-    Destination, FileImport, ImportOptions, Importer, Positions, Read, copy_stream, read, untyped_columns,
-};
-pub use import::{Fallback, KeySpellings, SourceColumn};
+pub use import::{Destination, Fallback, ImportOptions, Importer, KeySpellings, Positions, Read, SourceColumn};
 pub use layout::{Layout, Settings, has_schemas};
 pub use records::{RecordSpool, TopicRecord};
 pub use spool::{Row, Rows, Spool};

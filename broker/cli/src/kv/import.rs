@@ -3,7 +3,7 @@
 use std::fs::File;
 
 use clap::{Args, ValueHint};
-use files::{Decimal, Destination, FieldTypes, FileImport, Format, ImportOptions, Layout, Origin, Totals, has_schemas};
+use files::{Decimal, Destination, FieldTypes, Format, ImportOptions, Layout, Origin, Totals, has_schemas};
 use model::Values;
 use model::columns::{self, Columns};
 use model::text_encoding::Charset;
@@ -91,6 +91,7 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
     let csv_only = args.separator.is_some() || args.decimal.is_some() || args.totals.is_some() || !args.text.is_empty();
     let file_only = csv_only || args.format.is_some() || args.encoding.is_some() || args.generate_key;
     let columns = args.given_columns()?;
+    let is_strict = columns.as_ref().is_some_and(|it| it.is_strict);
     let needs_columns = columns.as_ref() != Some(&Columns::default());
     if let Some(db_table) = args.database.database_table(name, &args.file, file_only)? {
         let import = database::import::Import {
@@ -100,7 +101,7 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
             partitions: args.partitions.unwrap_or(1),
             dry_run: args.dry_run,
             allow_duplicates: args.allow_duplicates,
-            columns,
+            is_strict,
             needs_columns,
             options: &|existing| args.import_options(existing),
         };
@@ -111,10 +112,7 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
         .transpose()?;
     let cluster = args.cluster.connect().await?;
     let existing = Log::find(&cluster, name).await?;
-    let mut import = FileImport::new(args.import_options(existing.as_ref())?);
-    (import.decimal, import.charset, import.generates_keys) = (args.decimal, args.encoding, args.generate_key);
-    let is_strict = columns.as_ref().is_some_and(|it| it.is_strict);
-    (import.columns, import.totals) = (columns, args.totals);
+    let mut import = args.import_options(existing.as_ref())?;
     let label = if location.is_some() {
         args.file.as_str()
     } else {
@@ -127,7 +125,7 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
         },
         None => Input::File(source::spool_stdin(&import)?),
     };
-    let table = ImportTable::new(name, &import.options.destination);
+    let table = ImportTable::new(name, &import.destination);
     let read_error = |problem: files::Error| failed!("{label}: {problem}\n  nothing was written");
     let types = match (&existing, &input) {
         (Some(log), Input::File(file)) => {
@@ -141,7 +139,7 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
         Input::File(file) => run_blocking(move || import.read(file, types)).await,
         Input::Folder(folder) => {
             // A folder's name says nothing about its files, even if it ends in `.csv`.
-            import.options.format = args.format.map(Format::from);
+            import.format = args.format.map(Format::from);
             folder.read(import, types).await
         }
     };
@@ -258,6 +256,11 @@ impl ImportArgs {
             destination,
             folder: std::env::temp_dir(),
             now_ms: now_ms(),
+            decimal: self.decimal,
+            totals: self.totals,
+            charset: self.encoding,
+            generates_keys: self.generate_key,
+            columns: self.given_columns()?,
         })
     }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use clap::{Args, ValueHint};
 use client::Cluster;
 use client::admin::{ConfigChange, OffsetSpec, Resource};
-use files::{Destination, FileImport, Format, ImportOptions, Layout, Origin, Settings, Spool, has_schemas, snapshots};
+use files::{Destination, FieldTypes, Format, ImportOptions, Layout, Origin, Settings, Spool, has_schemas, snapshots};
 use model::columns::{Columns, SETTING};
 use object_storage::Location;
 use storage::record_batch::Record;
@@ -66,16 +66,11 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
     };
     let options = ImportOptions {
         format: Some(Format::Parquet),
-        keys: Vec::new(),
-        texts: Vec::new(),
-        separator: None,
-        destination,
-        folder: std::env::temp_dir(),
-        now_ms: now_ms(),
+        ..ImportOptions::new(destination, now_ms())
     };
-    let file = source::open(&location, &FileImport::new(options.clone())).await?;
+    let file = source::open(&location, &options).await?;
     let read_error = |problem: &dyn std::fmt::Display| failed!("{location}: {problem}\n  nothing was written");
-    let mut read = run_blocking(move || files::read(file, &options))
+    let mut read = run_blocking(move || options.read(file, FieldTypes::default()))
         .await
         .map_err(|problem| read_error(&problem))?;
     let origin = read

@@ -210,7 +210,7 @@ fn round_trip(of: &Value, json: &str) -> String {
         avro(record(json!([{"name": "a", "type": of}]))),
         &mut WorkBudget::for_bytes(0),
     );
-    match schema.payload_of(format!(r#"{{"a":{json}}}"#).as_bytes(), None, budget) {
+    match schema.encode(format!(r#"{{"a":{json}}}"#).as_bytes(), None, true, budget) {
         Ok(payload) => schema.to_row(&payload, budget).unwrap(),
         Err(error) => error.to_string(),
     }
@@ -337,7 +337,7 @@ proptest! {
         ]));
         let (ours, theirs) = (avro(json.clone()), apache_avro::Schema::parse(json).unwrap());
         let (row, budget) = (json!({"a": a, "b": b, "c": c}), &mut WorkBudget::for_bytes(0));
-        let payload = ours.payload_of(row.to_string().as_bytes(), None, budget).unwrap();
+        let payload = ours.encode(row.to_string().as_bytes(), None, true, budget).unwrap();
         let reader = apache_avro::reader::datum::GenericDatumReader::builder(&theirs).build().unwrap();
         prop_assert_eq!(&Value::try_from(reader.read_value(&mut &payload[..]).unwrap()).unwrap(), &row);
         prop_assert_eq!(serde_json::from_str::<Value>(&ours.to_row(&payload, budget).unwrap()).unwrap(), row);

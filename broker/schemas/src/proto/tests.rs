@@ -300,7 +300,7 @@ fn encodes_rows_losslessly_or_rejects_them() {
     );
     let write = |schema: &Schema, json: &str, before: Option<&[u8]>| {
         let budget = &mut WorkBudget::for_bytes(0);
-        let payload = schema.payload_of(json.as_bytes(), before.map(|it| (schema, it)), budget);
+        let payload = schema.encode(json.as_bytes(), before.map(|it| (schema, it)), true, budget);
         payload.map_or_else(
             |error| error.to_string(),
             |payload| schema.to_row(&payload, budget).unwrap(),

@@ -8,7 +8,6 @@ mod watermarks;
 use files::columns::{DETAILS, EXPIRES, KEY, VALUE};
 use files::split::RecordLimit;
 use files::{At, Destination, Fallback, ImportOptions, Importer, Read, SourceColumn, quoted};
-use model::columns::Columns;
 
 use crate::catalog::Table;
 use crate::column_type::Kind;
@@ -23,8 +22,6 @@ pub use watermarks::{PollRange, Watermark, Watermarks};
 pub struct Source {
     session: Session,
     origin: TableAddress,
-    /// See [`Importer::declaring`].
-    given: Option<Columns>,
     /// The table at the previous read.
     previous: Option<Table>,
 }
@@ -37,14 +34,8 @@ impl Source {
         Ok(Source {
             session,
             origin,
-            given: None,
             previous: None,
         })
-    }
-
-    /// Makes reads declare the table's columns; see [`Importer::declaring`].
-    pub fn declaring(self, given: Option<Columns>) -> Self {
-        Source { given, ..self }
     }
 
     /// Reads and validates all rows from one consistent snapshot.
@@ -81,7 +72,7 @@ impl Source {
     }
 
     fn source_columns(&self, table: &Table, reads_all: bool, options: &ImportOptions) -> Result<Vec<SourceColumn>> {
-        let is_strict = self.given.as_ref().is_some_and(|given| given.is_strict);
+        let is_strict = options.columns.as_ref().is_some_and(|given| given.is_strict);
         // The types of such a table may only be inferred.
         if table.is_created_by_export() && table.find_column(KEY).is_some() && !is_strict {
             return Ok(Vec::new());
@@ -119,7 +110,7 @@ impl Source {
         fill_options(&mut options, table, &key);
         let limit = record_limit(&options);
         let sql = format!("{} {filter}", query::select_all(table, &key, limit.bytes()));
-        let (mut importer, mut number) = (Importer::declaring(&options, self.given.as_ref())?, 0);
+        let (mut importer, mut number) = (Importer::new(&options)?, 0);
         importer.is_key_format_inferred = !has_key_format;
         importer.add_source(self.source_columns(table, filter.is_empty(), &options)?);
         self.previous = Some(table.clone());

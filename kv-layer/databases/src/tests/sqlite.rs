@@ -49,13 +49,8 @@ fn normalize(value: Value) -> Value {
 
 async fn read(target: &TableAddress, folder: &Path) -> Table {
     let reading = ImportOptions {
-        format: None,
-        keys: Vec::new(),
-        texts: Vec::new(),
-        separator: None,
-        destination: Destination::New(Settings::new()),
         folder: folder.to_owned(),
-        now_ms: 0,
+        ..ImportOptions::new(Destination::New(Settings::new()), 0)
     };
     let read = Source::open(target).await.unwrap().read(reading).await.unwrap();
     table_of(&mut read.spool.finish().unwrap())

@@ -14,7 +14,7 @@ use crate::columns::{KEY, KEY_BASE64, is_own};
 use crate::error::{INPUT_DESCRIPTION, listed, quoted};
 use crate::split::Rows;
 use crate::text_file::TextFile;
-use crate::{At, Error, FileImport, Result};
+use crate::{At, Error, ImportOptions, Result};
 
 const SEPARATORS: [u8; 4] = *b",;\t|";
 /// The header must be among this many leading rows.
@@ -51,7 +51,7 @@ pub(super) struct Column {
 
 impl Header {
     /// Returns `None` if the file is empty.
-    pub(crate) fn read(file: &TextFile<'_>, import: &FileImport) -> Result<Option<Self>> {
+    pub(crate) fn read(file: &TextFile<'_>, options: &ImportOptions) -> Result<Option<Self>> {
         let mut prefix = Vec::new();
         file.reader_from_start()?
             .take(HEADER_SEARCH_BYTES)
@@ -61,7 +61,7 @@ impl Header {
                 "the line exceeds the limit of {HEADER_SEARCH_BYTES} bytes for a CSV header: check that the file is CSV and has line breaks"
             )));
         }
-        Header::find(&prefix, import)
+        Header::find(&prefix, options)
     }
 
     /// The names of the columns whose type is not declared.
@@ -73,8 +73,8 @@ impl Header {
         untyped.map(|column| column.name).filter(|name| !is_own(name)).collect()
     }
 
-    fn find(prefix: &[u8], import: &FileImport) -> Result<Option<Self>> {
-        let (options, table) = (&import.options, import.declared()?);
+    fn find(prefix: &[u8], options: &ImportOptions) -> Result<Option<Self>> {
+        let table = options.declared()?;
         let declared = match prefix {
             // Excel's separator declaration.
             [b's', b'e', b'p', b'=', separator, b'\r' | b'\n', ..] => Some(*separator),
@@ -95,7 +95,7 @@ impl Header {
             let rows = rows.into_iter().take(HEADER_SEARCH_ROWS).enumerate();
             heads.extend(rows.map(|(above, (line, cells))| Header::new(separator, line, cells, above > 0)));
         }
-        if import.generates_keys && !heads.is_empty() {
+        if options.generates_keys && !heads.is_empty() {
             let at = Header::choose_first_line_header(&heads)?;
             return heads.swap_remove(at).check(&options.texts, &table).map(Some);
         }

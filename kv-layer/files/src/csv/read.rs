@@ -12,7 +12,7 @@ use crate::error::{INPUT_DESCRIPTION, quoted};
 use crate::json::{ObjectBuilder, push_text};
 use crate::split::{self, Rows};
 use crate::text_file::TextFile;
-use crate::{At, Error, FieldTypes, FileImport, Result};
+use crate::{At, Error, FieldTypes, ImportOptions, Result};
 
 /// A CSV file whose column types are known.
 #[derive(Debug)]
@@ -29,12 +29,12 @@ impl<'f> CsvReader<'f> {
     /// The first pass. Returns `None` if the file is empty. Adds warnings for the user to `notes`.
     pub(crate) fn infer_types(
         file: &'f TextFile<'f>,
-        import: &FileImport,
+        options: &ImportOptions,
         in_table: &FieldTypes,
         notes: &mut Vec<String>,
     ) -> Result<Option<Self>> {
-        let decimal = import.decimal;
-        let Some(head) = Header::read(file, import)? else {
+        let decimal = options.decimal;
+        let Some(head) = Header::read(file, options)? else {
             return Ok(None);
         };
         if head.has_title {
@@ -45,17 +45,17 @@ impl<'f> CsvReader<'f> {
         }
         // With generated keys, no key column identifies the header. Report the line taken for it, or a file without a
         // header would lose its first row unnoticed.
-        if import.generates_keys {
+        if options.generates_keys {
             notes.push(format!("the header on {}", head.describe_columns()));
         }
         let mut profile: Vec<_> = head.columns.iter().map(|it| ColumnProfile::new(it.declared)).collect();
-        let finds_totals = import.totals.map_or(!head.is_export, |it| it == Totals::Skip);
+        let finds_totals = options.totals.map_or(!head.is_export, |it| it == Totals::Skip);
         let (mut finder, mut totals) = (TotalsFinder::default(), Vec::new());
         let is_totals_row = |at: At, cells: &[Bytes], is_last: bool| {
             if !finds_totals || !finder.is_totals_row(cells, is_last) {
                 return Ok(false);
             }
-            if import.totals.is_none() {
+            if options.totals.is_none() {
                 let label = cells.iter().map(|it| it.trim_ascii()).find(|it| !it.is_empty());
                 return Err(at.error(format!(
                     "{} may start a row of totals: leave out such rows with --totals skip, or import them with --totals keep",

@@ -3,13 +3,13 @@
 use std::collections::{BTreeSet, HashSet};
 use std::fs::File;
 
-use super::{FileImport, Importer, Read, SourceColumn, hive, run_with_parquet_stack};
+use super::{ImportOptions, Importer, Read, SourceColumn, hive, run_with_parquet_stack};
 use crate::error::listed;
 use crate::json::ObjectBuilder;
 use crate::layout::declared_columns;
 use crate::{Error, FieldTypes, Format, Result, parquet};
 
-impl FileImport {
+impl ImportOptions {
     /// Reads and checks all rows of these Parquet files, in this order. `paths` are relative to their folder, with `/` between their
     /// parts. Only one file is open at a time, and an error names it.
     pub fn read_folder(
@@ -18,13 +18,12 @@ impl FileImport {
         mut open: impl FnMut(&str) -> Result<File>,
         in_table: FieldTypes,
     ) -> Result<Read> {
-        let options = &self.options;
-        let is_text = options.format.is_some_and(|format| format != Format::Parquet);
-        if is_text || options.separator.is_some() || self.decimal.is_some() || self.charset.is_some() {
+        let is_text = self.format.is_some_and(|format| format != Format::Parquet);
+        if is_text || self.separator.is_some() || self.decimal.is_some() || self.charset.is_some() {
             bail!("a folder is read as Parquet files: omit --format, --separator, --decimal and --encoding");
         }
-        let partitions = hive::partition_fields(paths, &options.texts, &in_table)?;
-        let mut importer = Importer::declaring(options, self.columns.as_ref())?;
+        let partitions = hive::partition_fields(paths, &self.texts, &in_table)?;
+        let mut importer = Importer::new(self)?;
         importer.in_table = in_table;
         let (mut notes, mut noted, mut in_both) = (Vec::new(), HashSet::new(), BTreeSet::new());
         for (number, (path, mut fields)) in paths.iter().zip(partitions).enumerate() {

@@ -25,7 +25,6 @@ use model::MIN_EXPIRY_MS;
 use model::columns::Columns;
 use model::text_encoding::Charset;
 use row_builder::RowBuilder;
-pub use stream::copy_stream;
 
 use crate::columns::EXPIRES;
 use crate::csv::{CsvReader, Header};
@@ -41,7 +40,7 @@ use crate::{
 /// Number of leading bytes used to detect the format.
 const SNIFF_BYTES: u64 = 4096;
 
-/// How a file is imported.
+/// How a file or a database table is imported.
 #[derive(Debug, Clone)]
 pub struct ImportOptions {
     /// If `None`, the format is detected from the first bytes.
@@ -57,31 +56,16 @@ pub struct ImportOptions {
     pub folder: PathBuf,
     /// The current time. Rows that have expired by then are skipped.
     pub now_ms: i64,
-}
-
-impl ImportOptions {
-    /// The record size limit from which the maximum Parquet page size is derived.
-    pub(crate) fn page_limit(&self, origin: Option<&Origin>) -> Result<RecordLimit> {
-        let layout = Layout::of(&settings::for_table(self, origin, false), 1)?;
-        Ok(RecordLimit::for_topic(layout.most_bytes))
-    }
-}
-
-/// [`ImportOptions`], and the choices that apply only to files.
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct FileImport {
-    /// The options shared with database imports.
-    pub options: ImportOptions,
     /// The decimal separator of CSV; by default it is detected.
     pub decimal: Option<Decimal>,
     /// What to do with rows of totals in CSV; by default they are an error.
     pub totals: Option<Totals>,
-    /// The encoding of CSV or JSON; by default it is detected.
+    /// The encoding of CSV or JSON; by default UTF-8. A byte-order mark overrides it.
     pub charset: Option<Charset>,
     /// Keys are derived from the file's content and the row's number. [`ImportOptions::keys`] must be empty.
     pub generates_keys: bool,
-    /// See [`Importer::declaring`].
+    /// The user's columns and strictness, which may be empty. If set, [`Read::settings`] declares the source's columns, or extends the
+    /// table's declaration with them.
     pub columns: Option<Columns>,
 }
 
@@ -115,21 +99,17 @@ pub struct Read {
     pub notes: Vec<String>,
 }
 
-/// Reads and checks all rows of a file.
-pub fn read(file: File, options: &ImportOptions) -> Result<Read> {
-    FileImport::new(options.clone()).read(file, FieldTypes::default())
-}
-
-/// The columns for which a file gives no type: those of CSV that are not declared as text.
-pub fn untyped_columns(file: &File, options: &ImportOptions) -> Result<Vec<String>> {
-    FileImport::new(options.clone()).untyped_columns(file)
-}
-
-impl FileImport {
-    /// Creates an import that detects the encoding and decimal separator, and takes its keys from the file.
-    pub fn new(options: ImportOptions) -> Self {
-        FileImport {
-            options,
+impl ImportOptions {
+    /// Detects the format, and takes the keys from the source.
+    pub fn new(destination: Destination, now_ms: i64) -> Self {
+        ImportOptions {
+            format: None,
+            keys: Vec::new(),
+            texts: Vec::new(),
+            separator: None,
+            destination,
+            folder: std::env::temp_dir(),
+            now_ms,
             decimal: None,
             totals: None,
             charset: None,
@@ -138,13 +118,18 @@ impl FileImport {
         }
     }
 
+    /// The record size limit from which the maximum Parquet page size is derived.
+    pub(crate) fn page_limit(&self, origin: Option<&Origin>) -> Result<RecordLimit> {
+        let layout = Layout::of(&settings::for_table(self, origin, false), 1)?;
+        Ok(RecordLimit::for_topic(layout.most_bytes))
+    }
+
     /// Reads and checks all rows of a file, for a table whose fields have the types `in_table`. CSV columns must match them. JSON and
     /// Parquet have their own types, so a mismatch is only a warning.
     pub fn read(&self, file: File, in_table: FieldTypes) -> Result<Read> {
-        let options = &self.options;
-        let format = format_of(&file, options)?;
-        let has_csv_options = options.separator.is_some() || self.decimal.is_some() || self.totals.is_some();
-        if format != Format::Csv && (has_csv_options || !options.texts.is_empty()) {
+        let format = format_of(&file, self)?;
+        let has_csv_options = self.separator.is_some() || self.decimal.is_some() || self.totals.is_some();
+        if format != Format::Csv && (has_csv_options || !self.texts.is_empty()) {
             bail!("--text, --separator, --decimal and --totals apply only to CSV files");
         }
         if format == Format::Parquet && self.charset.is_some() {
@@ -153,9 +138,9 @@ impl FileImport {
         run_with_parquet_stack(file, |file| self.read_as(format, file, in_table))
     }
 
-    /// See [`untyped_columns`].
+    /// The columns for which a file gives no type: those of CSV that are not declared as text.
     pub fn untyped_columns(&self, file: &File) -> Result<Vec<String>> {
-        if format_of(file, &self.options)? != Format::Csv {
+        if format_of(file, self)? != Format::Csv {
             return Ok(Vec::new());
         }
         let header = Header::read(&TextFile::open(file, self.charset)?, self)?;
@@ -164,11 +149,11 @@ impl FileImport {
 
     /// The columns that the table has, or that the user has given for a new one.
     pub(crate) fn declared(&self) -> Result<Columns> {
-        Ok(Declaration::new(&self.options.destination, self.columns.as_ref())?.columns)
+        Ok(Declaration::new(&self.destination, self.columns.as_ref())?.columns)
     }
 
     fn read_as(&self, format: Format, file: File, in_table: FieldTypes) -> Result<Read> {
-        let mut importer = Importer::declaring(&self.options, self.columns.as_ref())?;
+        let mut importer = Importer::new(self)?;
         importer.generated = self.generated_keys(&file, "")?;
         if format == Format::Parquet {
             importer.in_table = in_table;
@@ -219,7 +204,6 @@ pub struct Importer<'r> {
     builder: Option<RowBuilder>,
     /// The existing table's field types. A mismatch produces a warning.
     in_table: FieldTypes,
-    given: Option<Columns>,
     declaration: Declaration,
     is_csv: bool,
     /// Whether the `kv.key` of a new table was derived from the source's columns, and not chosen by the user.
@@ -233,15 +217,8 @@ pub struct Importer<'r> {
 
 impl<'r> Importer<'r> {
     pub fn new(options: &'r ImportOptions) -> Result<Self> {
-        Importer::declaring(options, None)
-    }
-
-    /// With `given`, [`Read::settings`] declares the source's columns, or extends the table's declaration with them.
-    /// `given` has the user's columns and strictness, and may be empty.
-    pub fn declaring(options: &'r ImportOptions, given: Option<&Columns>) -> Result<Self> {
         Ok(Importer {
-            declaration: Declaration::new(&options.destination, given)?,
-            given: given.cloned(),
+            declaration: Declaration::new(&options.destination, options.columns.as_ref())?,
             is_csv: false,
             is_key_format_inferred: false,
             ttl_ms: None,
@@ -347,7 +324,7 @@ impl<'r> Importer<'r> {
         let details = row_builder::details_of(first_row);
         if details.encoded.is_some() && self.read.origin.is_none() {
             // The schemas declare the columns, whatever types the source has given them.
-            self.declaration = Declaration::new(&self.options.destination, self.given.as_ref())?;
+            self.declaration = Declaration::new(&self.options.destination, self.options.columns.as_ref())?;
         }
         let lacks_keys = self.keys.is_empty() && self.generated.is_none();
         let is_bytes = lacks_keys && row_builder::is_bytes_row(first_row);

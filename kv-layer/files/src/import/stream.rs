@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
 
-use super::{FileImport, ImportOptions, format_of};
+use super::{ImportOptions, format_of};
 use crate::csv::Header;
 use crate::error::INPUT_DESCRIPTION;
 use crate::split::{self, Objects, Rows};
@@ -13,20 +13,16 @@ use crate::{Error, Format, Result, scratch};
 /// Large enough to contain a CSV header in any encoding.
 const PREFIX_BYTES: u64 = 2 << 20;
 
-/// Returns a copy of the stream. An oversized record of CSV or JSON ends the copying, so it cannot fill the temporary folder.
-pub fn copy_stream(source: impl Read, options: &ImportOptions) -> Result<File> {
-    FileImport::new(options.clone()).copy_stream(source)
-}
-
-impl FileImport {
-    /// See [`copy_stream`]. The copy has the stream's bytes, in their original encoding.
+impl ImportOptions {
+    /// Returns a copy of the stream, in its original encoding. An oversized record of CSV or JSON ends the copying, so it cannot fill
+    /// the temporary folder.
     pub fn copy_stream(&self, source: impl Read) -> Result<File> {
-        let copy = scratch::temporary_file(&self.options.folder)?;
+        let copy = scratch::temporary_file(&self.folder)?;
         let (mut rest, mut prefix) = (Tee(source, copy.try_clone()?), Vec::new());
         if (rest.by_ref().take(PREFIX_BYTES).read_to_end(&mut prefix)? as u64) < PREFIX_BYTES {
             return Ok(copy);
         }
-        let format = format_of(&copy, &self.options)?;
+        let format = format_of(&copy, self)?;
         let text = (format != Format::Parquet).then(|| TextFile::open(&copy, self.charset));
         let text = text.transpose()?;
         let head = match &text {

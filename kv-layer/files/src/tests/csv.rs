@@ -1,7 +1,7 @@
 //! Import of real-world CSV variants, and spreadsheet-safe export.
 
 use super::{exported, file_of, imported, lines, lines_of, options};
-use crate::{Decimal, FieldTypes, FileImport, Format, ImportOptions, Settings, Totals};
+use crate::{Decimal, FieldTypes, Format, ImportOptions, Settings, Totals};
 
 const PLAIN: &str = "id,name,zip,price,vip\n1,Zoë €,01234,1.5,TRUE\n2,\"B, \"\"o\"\"\",12345,,false\n";
 const ROWS: [&str; 2] = [
@@ -104,7 +104,7 @@ fn rows_of_totals_need_a_decision() {
     ] {
         let text = format!("item,n\ntea,1\n{label},1.000\nTotal Recall,2\n");
         let read = |totals| {
-            let mut import = FileImport::new(options(&["item"]));
+            let mut import = options(&["item"]);
             (import.totals, import.decimal) = (totals, (totals == Some(Totals::Keep)).then_some(Decimal::Comma));
             lines_of(import.read(file_of(text.as_bytes()), FieldTypes::default()))
         };
@@ -140,7 +140,7 @@ fn rows_of_totals_are_recognized_by_their_sums() {
             problem.starts_with(&format!("line {line}:")) && problem.contains("--totals skip"),
             "{text}{problem}"
         );
-        let mut import = FileImport::new(options(&["item"]));
+        let mut import = options(&["item"]);
         import.totals = Some(Totals::Skip);
         let (kept, notes) = lines_of(import.read(file_of(text.as_bytes()), FieldTypes::default())).unwrap();
         assert_eq!(kept.len(), rows.lines().filter(|row| *row != ";;").count() - 1);
@@ -211,7 +211,7 @@ fn declared_decimal_separator_overrides_detection() {
         for (decimal, number) in [(Decimal::Point, with_point), (Decimal::Comma, with_comma)] {
             for separator in [',', ';'] {
                 let file = file_of(format!("id{separator}n\na{separator}\"{cell}\"\n").as_bytes());
-                let mut import = FileImport::new(options(&["id"]));
+                let mut import = options(&["id"]);
                 import.decimal = Some(decimal);
                 let read = import.read(file, FieldTypes::default());
                 let value = match number {

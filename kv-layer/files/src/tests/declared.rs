@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::{OwnedRow, exported, file_of, lines_of, options, rows_of, settings};
-use crate::{Destination, FieldTypes, FileImport, Format, Importer, Read, Result, SourceColumn, parquet_writer};
+use crate::{Destination, FieldTypes, Format, Importer, Read, Result, SourceColumn, parquet_writer};
 
 /// A type, values that Parquet stores in it, and one that it does not.
 const VALUES: &[(&str, &[&str], &str)] = &[
@@ -54,8 +54,8 @@ fn destination(table: Option<&str>) -> Destination {
 
 /// Imports into a table with these columns, or into a new one.
 fn import(table: Option<&str>, given: &str, keys: &[&str], bytes: impl AsRef<[u8]>) -> Result<Read> {
-    let mut import = FileImport::new(options(keys));
-    (import.options.destination, import.columns) = (destination(table), Some(given.parse().unwrap()));
+    let mut import = options(keys);
+    (import.destination, import.columns) = (destination(table), Some(given.parse().unwrap()));
     import.read(file_of(bytes.as_ref()), FieldTypes::default())
 }
 
@@ -230,8 +230,8 @@ fn a_source_extends_only_what_may_change() {
                 ..Columns::default()
             },
         );
-        options.destination = destination(table);
-        let mut importer = Importer::declaring(&options, Some(&given)).unwrap();
+        (options.destination, options.columns) = (destination(table), Some(given));
+        let mut importer = Importer::new(&options).unwrap();
         importer.add_source(source.columns.iter().cloned().map(SourceColumn::from).collect());
         importer
             .take(crate::At::Row(1), br#"{"id":1,"at":"2026-03-01","n":"many"}"#)

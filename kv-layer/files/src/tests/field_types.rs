@@ -1,14 +1,14 @@
 //! Imports into a table that has rows.
 
 use super::{file_of, lines_of, options};
-use crate::{FieldTypes, FileImport, untyped_columns};
+use crate::FieldTypes;
 
 const ROW: &str = r#"{"zip":"0150","n":1,"ok":true,"tags":[],"none":null}"#;
 
 fn import(table: &[&str], text: &str) -> Result<(Vec<String>, String), String> {
     let mut types = FieldTypes::default();
     table.iter().for_each(|row| types.note(row.as_bytes()));
-    lines_of(FileImport::new(options(&["id"])).read(file_of(text.as_bytes()), types))
+    lines_of(options(&["id"]).read(file_of(text.as_bytes()), types))
 }
 
 #[test]
@@ -66,7 +66,9 @@ fn warns_about_mixed_field_types_and_json_type_conflicts() {
 
 #[test]
 fn field_types_are_complete_after_a_non_null_value_per_untyped_column() {
-    let columns = untyped_columns(&file_of(b"_key,a,b:text,c,_rest\n"), &options(&[])).unwrap();
+    let columns = options(&[])
+        .untyped_columns(&file_of(b"_key,a,b:text,c,_rest\n"))
+        .unwrap();
     assert_eq!(columns, ["a", "c"]);
     let mut types = FieldTypes::wanting(columns);
     types.note(br#"{"a":1,"b":1,"c":null}"#);

@@ -3,7 +3,7 @@
 use std::io::{self, Read, Seek};
 
 use super::{lines, options, settings};
-use crate::{Destination, ImportOptions, copy_stream};
+use crate::{Destination, ImportOptions};
 
 const LIMIT: usize = 128 << 20;
 /// Pairs of a file prefix whose last record never ends, and the expected start of the error.
@@ -30,7 +30,9 @@ fn whitespace_does_not_count_toward_row_size_limit() {
 fn a_stream_is_not_copied_beyond_an_oversized_record() {
     for (beginning, expected) in ENDLESS {
         let mut rest = io::repeat(b'x').take(2 * LIMIT as u64);
-        let problem = copy_stream(beginning.as_bytes().chain(&mut rest), &options(&["id"])).unwrap_err();
+        let problem = options(&["id"])
+            .copy_stream(beginning.as_bytes().chain(&mut rest))
+            .unwrap_err();
         assert!(problem.to_string().starts_with(expected), "{problem}");
         assert!(rest.limit() > LIMIT as u64 / 2);
     }
@@ -45,7 +47,7 @@ fn a_long_stream_is_copied_unchanged() {
         ("PAR1", cell),
     ] {
         let text = first.to_owned() + &row.repeat(3000);
-        let mut copy = copy_stream(text.as_bytes(), &options(&["id"])).unwrap();
+        let mut copy = options(&["id"]).copy_stream(text.as_bytes()).unwrap();
         copy.rewind().unwrap();
         assert!(io::read_to_string(copy).unwrap() == text);
     }

@@ -28,13 +28,8 @@ fn settings(settings: &[(&str, &str)]) -> Settings {
 
 fn options(keys: &[&str]) -> ImportOptions {
     ImportOptions {
-        format: None,
         keys: keys.iter().map(ToString::to_string).collect(),
-        texts: Vec::new(),
-        separator: None,
-        destination: Destination::New(Settings::new()),
-        folder: std::env::temp_dir(),
-        now_ms: NOW_MS,
+        ..ImportOptions::new(Destination::New(Settings::new()), NOW_MS)
     }
 }
 
@@ -65,7 +60,7 @@ fn exported(rows: &[OwnedRow], settings: Settings, format: Format) -> Vec<u8> {
 }
 
 fn imported(bytes: &[u8], options: &ImportOptions) -> Result<Read> {
-    crate::read(file_of(bytes), options)
+    options.read(file_of(bytes), crate::FieldTypes::default())
 }
 
 fn file_of(bytes: &[u8]) -> std::fs::File {

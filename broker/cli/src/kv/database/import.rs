@@ -7,7 +7,6 @@ use client::Cluster;
 use client::admin::Topic;
 use databases::{Source, TableAddress};
 use files::{ImportOptions, Rows, Settings};
-use model::columns::Columns;
 
 use super::poll::Poller;
 use super::retry::{self, AttemptError};
@@ -53,8 +52,7 @@ pub(in crate::kv) struct Import<'i> {
     pub(in crate::kv) partitions: i32,
     pub(in crate::kv) dry_run: bool,
     pub(in crate::kv) allow_duplicates: bool,
-    /// See [`Source::declaring`].
-    pub(in crate::kv) columns: Option<Columns>,
+    pub(in crate::kv) is_strict: bool,
     /// Whether the user has asked for a declaration.
     pub(in crate::kv) needs_columns: bool,
     pub(in crate::kv) options: &'i OptionsFn<'i>,
@@ -98,7 +96,7 @@ impl Import<'_> {
         let existing = Log::find(&cluster, name).await?;
         let options = (self.options)(existing.as_ref())?;
         let table = ImportTable::new(name, &options.destination);
-        let mut read = self.open_source().await?.read(options).await?;
+        let mut read = Source::open(self.db_table).await?.read(options).await?;
         let positions = (!self.allow_duplicates).then_some(&read.positions);
         let rows = KeyMatcher::default()
             .distinct_rows(read.spool.finish()?, positions, self.cluster, existing.as_ref())
@@ -115,10 +113,6 @@ impl Import<'_> {
         Ok(memory::import_rows(self.cluster, cluster, &topic, &read.settings, rows).await?)
     }
 
-    pub(super) async fn open_source(&self) -> databases::Result<Source> {
-        Ok(Source::open(self.db_table).await?.declaring(self.columns.clone()))
-    }
-
     pub(super) async fn ensure_topic(
         &self,
         cluster: &Cluster,
@@ -127,8 +121,7 @@ impl Import<'_> {
     ) -> Result<Topic, ToolError> {
         match existing {
             Some(log) => {
-                let is_strict = self.columns.as_ref().is_some_and(|it| it.is_strict);
-                declaration::extend(log, settings, is_strict).await?;
+                declaration::extend(log, settings, self.is_strict).await?;
                 Ok(log.topic.clone())
             }
             None => {

@@ -40,7 +40,7 @@ pub(super) struct Poller<'p> {
 impl Retryable for Poller<'_> {
     async fn attempt(&mut self, progressed: &mut bool) -> Result<Infallible, AttemptError> {
         let (cluster, db_table) = (self.import.cluster.connect().await?, self.import.db_table);
-        let mut source = self.import.open_source().await?;
+        let mut source = Source::open(self.import.db_table).await?;
         loop {
             let written = self.poll(&cluster, &mut source).await?;
             if !std::mem::replace(progressed, true) {

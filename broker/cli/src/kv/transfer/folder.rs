@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 
-use files::{FieldTypes, FileImport, Format, Read};
+use files::{FieldTypes, Format, ImportOptions, Read};
 use futures_util::TryStreamExt;
 use object_storage::Location;
 use object_storage::object_store::path::Path;
@@ -69,7 +69,7 @@ impl Folder {
     }
 
     /// Reads and checks all files. Objects are downloaded one at a time.
-    pub(in crate::kv) async fn read(self, import: FileImport, types: FieldTypes) -> files::Result<Read> {
+    pub(in crate::kv) async fn read(self, import: ImportOptions, types: FieldTypes) -> files::Result<Read> {
         let runtime = Handle::current();
         run_blocking(move || {
             let mut read = import.read_folder(&self.paths, |path| runtime.block_on(self.open(path)), types)?;

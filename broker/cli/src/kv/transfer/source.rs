@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, Read, Write};
 
-use files::FileImport;
+use files::ImportOptions;
 use futures_util::StreamExt;
 use object_storage::Location;
 use object_storage::object_store::path::Path;
@@ -14,12 +14,12 @@ use super::file_error;
 use crate::error::{ToolError, failed};
 
 /// Copies standard input to a temporary file.
-pub(in crate::kv) fn spool_stdin(import: &FileImport) -> Result<File, ToolError> {
+pub(in crate::kv) fn spool_stdin(import: &ImportOptions) -> Result<File, ToolError> {
     copy_to_temp(io::stdin().lock(), "standard input", import)
 }
 
 /// Opens a regular file directly. Copies a pipe or an object to a temporary file.
-pub(in crate::kv) async fn open(location: &Location, import: &FileImport) -> Result<File, ToolError> {
+pub(in crate::kv) async fn open(location: &Location, import: &ImportOptions) -> Result<File, ToolError> {
     let Some(path) = &location.local else {
         let copy = download(location, &location.path).await;
         return copy.map_err(|problem| file_error("read", location, problem));
@@ -48,7 +48,7 @@ pub(super) async fn download(location: &Location, path: &Path) -> Result<File, S
     Ok(copy)
 }
 
-fn copy_to_temp(source: impl Read, name: impl Display, import: &FileImport) -> Result<File, ToolError> {
+fn copy_to_temp(source: impl Read, name: impl Display, import: &ImportOptions) -> Result<File, ToolError> {
     let copy = import.copy_stream(source);
     copy.map_err(|problem| failed!("{name}: {problem}\n  nothing was written"))
 }
