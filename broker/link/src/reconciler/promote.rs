@@ -38,13 +38,9 @@ pub(super) async fn run_round(link: &Link, local: &Cluster, result: &mut Compari
     Ok(())
 }
 
+/// Keeps [`topic_settings::SOURCE`], by which Produce knows that the log has batches of another cluster's producers.
 async fn unlink_topic(local: &Cluster, topic: &str) -> Result<(), ClientError> {
-    let changes = [
-        topic_settings::LINK,
-        topic_settings::SOURCE,
-        topic_settings::STOPPED,
-        topic_settings::CAUGHT_UP,
-    ]
-    .map(|name| ConfigChange::Unset(name.to_owned()));
+    let changes = [topic_settings::LINK, topic_settings::STOPPED, topic_settings::CAUGHT_UP]
+        .map(|name| ConfigChange::Unset(name.to_owned()));
     local.alter_configs(&Resource::topic(topic), &changes, false).await
 }

@@ -1,12 +1,13 @@
 //! Tells a retry from the batch of another producer with the same id.
 //!
 //! A cluster link copies batches with the source's producer ids, which this cluster may have assigned too before the link was created.
-//! The batch of such a producer is therefore a duplicate only if the log has the same records. Otherwise it gets
+//! In a former mirror, the batch of such a producer is therefore a duplicate only if the log has the same records. Otherwise it gets
 //! OUT_OF_ORDER_SEQUENCE_NUMBER, after which clients send it with a new epoch or report the error.
 
 use consensus::{Append, AppendError};
 use kafka_protocol::error::ResponseError;
 use node::metadata::decide::SKIPPED_PRODUCER_IDS;
+use node::metadata::image::ResourceType;
 use node::{Node, Partition};
 use storage::record_batch::{BatchHeader, HEADER_LEN, ProducedBatch, TimestampType};
 
@@ -25,8 +26,14 @@ pub(super) fn check(
         _ => return Ok(()),
     };
     let id = batch.header.producer_id;
-    let predates_link = node.image().next_producer_id().saturating_sub(id) >= SKIPPED_PRODUCER_IDS;
-    if !predates_link || original.is_some_and(|offset| is_stored_at(partition, offset, batch) == Some(true)) {
+    let image = node.image();
+    let settings = image.overrides(ResourceType::Topic, &partition.topic);
+    let was_mirror = settings.contains_key("weir.link.source");
+    let predates_link = image.next_producer_id().saturating_sub(id) >= SKIPPED_PRODUCER_IDS;
+    if !was_mirror
+        || !predates_link
+        || original.is_some_and(|offset| is_stored_at(partition, offset, batch) == Some(true))
+    {
         return Ok(());
     }
     let message = format!(

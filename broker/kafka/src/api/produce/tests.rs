@@ -67,18 +67,24 @@ async fn batch_of_another_producer_with_an_id_from_before_a_link_is_no_duplicate
         response: (),
     });
     skipped.unwrap();
-    node.create_topic("a", 1, &[]).await;
-    let send = async |epoch: i16, value: &[u8]| {
+    node.create_topic("mirror", 1, &[("weir.link.source", "cluster/")])
+        .await;
+    node.create_topic("other", 1, &[]).await;
+    let send = async |topic: &str, epoch: i16, value: &[u8]| {
         let mut records = BatchBuilder::new(Codec::None).producer(7, epoch, 0);
         records.push(1, None, Some(value), &[]);
-        let result = produce(&node, &[("a", &[(0, records.build())])]).await;
+        let result = produce(&node, &[(topic, &[(0, records.build())])]).await;
         (result[0].1.error_code, result[0].1.base_offset)
     };
-    assert_eq!(send(0, b"mirrored").await, (0, 0));
-    assert_eq!(send(0, b"mirrored").await, (0, 0));
+    assert_eq!(send("mirror", 0, b"mirrored").await, (0, 0));
+    assert_eq!(send("mirror", 0, b"mirrored").await, (0, 0));
     let out_of_order = ResponseError::OutOfOrderSequenceNumber.code();
-    assert_eq!(send(0, b"local").await, (out_of_order, -1));
-    assert_eq!(send(1, b"local").await, (0, 1));
+    assert_eq!(send("mirror", 0, b"local").await, (out_of_order, -1));
+    assert_eq!(send("mirror", 1, b"local").await, (0, 1));
+    // Elsewhere the sequence numbers alone identify a retry, as in Kafka.
+    for value in [b"one", b"two"] {
+        assert_eq!(send("other", 0, value).await, (0, 0));
+    }
 }
 
 #[tokio::test]
