@@ -84,8 +84,10 @@ impl Log {
         let entries = entries.map_err(|problem| super::with_hint(problem.into(), needed))?;
         let value = |name: &str| setting_in(&entries, name);
         let kept = entries.iter().filter(|entry| match entry.source {
-            // A view is exported as a plain table.
-            ConfigSource::TOPIC => !entry.name.starts_with(weir_view::SETTING),
+            // A view or a mirror is exported as a plain table.
+            ConfigSource::TOPIC => {
+                !entry.name.starts_with(weir_view::SETTING) && !link::definition::is_mark(&entry.name)
+            }
             ConfigSource::DEFAULT => false,
             _ => entry.name == "max.message.bytes" || entry.name.starts_with("kv."),
         });
