@@ -43,7 +43,16 @@ impl Cluster {
     }
 
     fn start(&mut self, node: u32) {
-        let list: Vec<String> = (1..=3).map(|node| format!("{node}@{}", address(node, 1))).collect();
+        self.start_at(node, &address(node, 1));
+    }
+
+    /// Starts a node at a peer address that only its own list has.
+    fn start_at(&mut self, node: u32, peer_address: &str) {
+        let entry = |id: u32| match id == node {
+            true => format!("{id}@{peer_address}"),
+            false => format!("{id}@{}", address(id, 1)),
+        };
+        let list: Vec<String> = (1..=3).map(entry).collect();
         let mut command = weir();
         command.args(["serve", "--node-id", &node.to_string(), "--cluster", &list.join(",")]);
         command.args(["--listen", &address(node, 0), "--admin-listen", &address(node, 2)]);
@@ -125,11 +134,26 @@ fn retry_ok(args: &[&str]) -> String {
     retry_until(args, |said| said.code == Some(0)).out
 }
 
+/// Node 1 cannot dial node 2, and learns of it only by being dialled.
+fn assert_peer_at_a_new_address_counts(archive: &Path) {
+    let mut cluster = Cluster::unpack(archive);
+    cluster.start(1);
+    cluster.start_at(2, &address(3, 2));
+    let begun = Instant::now();
+    while !(cluster.is_migrated(1) && cluster.is_migrated(2)) {
+        assert!(begun.elapsed() < TIMEOUT, "the nodes still wait for each other");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
 #[test]
 fn cluster_of_every_release_is_upgraded_by_a_majority_and_has_all_features() {
     let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/command/released_clusters");
     for archive in std::fs::read_dir(releases).unwrap() {
-        let mut cluster = Cluster::unpack(&archive.unwrap().path());
+        let archive = archive.unwrap().path();
+        assert_peer_at_a_new_address_counts(&archive);
+
+        let mut cluster = Cluster::unpack(&archive);
         let first = cluster.data.path().join("1");
         let before = files(&first);
         cluster.start(1);

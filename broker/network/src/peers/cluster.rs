@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::Builder;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -114,6 +114,8 @@ pub struct Cluster {
     is_listed: AtomicBool,
     /// Why this node is not ready, if it has had to wait for its peers to be upgraded.
     upgrade_status: watch::Sender<Option<String>>,
+    /// The latest incoming handshake of each peer before the node was open.
+    greeted_by: Mutex<BTreeMap<i32, (Identity, Instant)>>,
     /// Controller addresses learned from redirects. A joining node otherwise knows only its bootstrap list.
     controller_hints: Mutex<BTreeMap<i32, HostPort>>,
     pub(super) admin_clients: OnceLock<AdminHandler>,
@@ -165,6 +167,7 @@ impl Cluster {
             peer_port: peer_port::ListenerHandle::new(&listener).map_err(ClusterError::Threads)?,
             is_listed: AtomicBool::new(false),
             upgrade_status: watch::Sender::new(None),
+            greeted_by: Mutex::default(),
             controller_hints: Mutex::default(),
             admin_clients: OnceLock::new(),
             own_address: Mutex::new(own_address),

@@ -111,6 +111,7 @@ fn serve_connection(cluster: &Arc<Cluster>, socket: TcpStream, slot: HandshakeSl
         .accept(&mut stream, &cluster.identity(), cluster.node().is_some());
     drop(slot);
     let (peer, purpose) = accepted.inspect_err(log_refusal)?;
+    cluster.record_greeting(&peer);
     if purpose == Purpose::Call {
         return serve_call(cluster, stream, &peer);
     }

@@ -3,6 +3,7 @@
 //! Invariant: while it waits, it writes nothing to the directory, so the earlier release can still open it.
 
 use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use node::StoredMembers;
 use tokio::sync::watch;
@@ -11,10 +12,22 @@ use weir_config::HostPort;
 use super::{Cluster, RETRY_INTERVAL};
 use crate::peers::handshake::{Identity, Purpose};
 
+/// How long an incoming handshake counts. After that, the peer may run the earlier release again.
+const GREETING_LIFETIME: Duration = Duration::from_secs(5);
+
 impl Cluster {
     /// Why this node is not ready. It stays `None` unless the node has to wait for its peers to be upgraded.
     pub fn upgrade_status(&self) -> watch::Receiver<Option<String>> {
         self.upgrade_status.subscribe()
+    }
+
+    /// Records an incoming handshake. This node cannot dial a peer whose address has changed, which registers the new one only
+    /// after the upgrade.
+    pub(in crate::peers) fn record_greeting(&self, peer: &Identity) {
+        if self.node.get().is_none() && peer.cluster_id == self.cluster_id() {
+            let greeting = (peer.clone(), Instant::now());
+            self.greeted_by.lock().insert(peer.node_id, greeting);
+        }
     }
 
     /// Blocks until this node may migrate its data directory.
@@ -29,7 +42,13 @@ impl Cluster {
         let addresses: BTreeSet<HostPort> = listed.chain(registered).collect();
         let mut logged = BTreeSet::new();
         loop {
-            let peers = self.greet(&addresses);
+            let began = Instant::now();
+            let mut peers = self.greet(&addresses);
+            for (peer, at) in self.greeted_by.lock().values() {
+                if began.saturating_duration_since(*at) < GREETING_LIFETIME {
+                    peers.push(peer.clone());
+                }
+            }
             let upgraded: BTreeSet<i32> = peers.iter().map(|it| it.node_id).collect();
             // A peer names its directory after it has opened it. Then the upgrade has happened, whichever voters this node remembers.
             if members.may_migrate(&upgraded) || peers.iter().any(|it| !it.directory.id.is_nil()) {
