@@ -2,6 +2,7 @@ use model::{FieldPath, Picker};
 use serde_json::json;
 
 use super::*;
+use crate::Envelope;
 
 fn decoder(version: u32, format: Format, unwrap: Option<Envelope>) -> Decoder {
     Decoder::new(&Definition {
