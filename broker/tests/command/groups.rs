@@ -4,11 +4,12 @@ use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use client::{Cluster, Options, streams};
+use client::{Cluster, Options};
+use kafka_protocol::messages::streams_group_heartbeat_request::{Subtopology, TopicInfo, Topology};
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupId, ShareGroupHeartbeatRequest,
-    ShareGroupHeartbeatResponse, UpdateFeaturesRequest,
+    ShareGroupHeartbeatResponse, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, UpdateFeaturesRequest,
 };
 use kafka_protocol::protocol::{Request, StrBytes};
 use serde_json::{Value, json};
@@ -260,29 +261,19 @@ fn share_version_0_disables_share_groups() {
 }
 
 /// Sends a heartbeat for a Streams application that counts the records of `t`.
-fn streams_heartbeat(weir: &Weir, member_epoch: i32) -> streams::StreamsGroupHeartbeatResponse {
-    let subtopologies = vec![streams::Subtopology {
-        source_topics: vec!["t".into()],
-        state_changelog_topics: vec![streams::TopicInfo {
-            name: "counts".into(),
-            ..Default::default()
-        }],
-        ..Default::default()
-    }];
-    let request = streams::StreamsGroupHeartbeatRequest {
-        group_id: "g".into(),
-        member_id: "m".into(),
-        member_epoch,
-        rebalance_timeout_ms: 60_000,
-        topology: (member_epoch == 0).then_some(streams::Topology {
-            epoch: 0,
-            subtopologies,
-        }),
-        active_tasks: Some(Vec::new()),
-        standby_tasks: Some(Vec::new()),
-        warmup_tasks: Some(Vec::new()),
-        ..Default::default()
-    };
+fn streams_heartbeat(weir: &Weir, member_epoch: i32) -> StreamsGroupHeartbeatResponse {
+    let subtopology = Subtopology::default()
+        .with_source_topics(vec![StrBytes::from("t").into()])
+        .with_state_changelog_topics(vec![TopicInfo::default().with_name(StrBytes::from("counts").into())]);
+    let request = StreamsGroupHeartbeatRequest::default()
+        .with_group_id(GroupId("g".into()))
+        .with_member_id("m".into())
+        .with_member_epoch(member_epoch)
+        .with_rebalance_timeout_ms(60_000)
+        .with_topology((member_epoch == 0).then(|| Topology::default().with_subtopologies(vec![subtopology])))
+        .with_active_tasks(Some(Vec::new()))
+        .with_standby_tasks(Some(Vec::new()))
+        .with_warmup_tasks(Some(Vec::new()));
     call(weir, &request)
 }
 
