@@ -116,7 +116,6 @@ pub(crate) struct PartRequest {
     pub(crate) searches: Vec<SearchRequest>,
     pub(crate) writes: Vec<WriteRequest>,
     /// The unique values that the transaction writes to any partition of this table. Filled in by the coordinator.
-    #[serde(default)]
     pub(crate) unique: ValueQuery,
     /// The idempotency id of each write, or empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -159,7 +158,6 @@ pub(crate) struct Vote {
     /// A lower bound for the offset of that batch.
     pub(crate) from: i64,
     /// The part's unique values that other rows already have. If there are any, nothing is locked.
-    #[serde(default)]
     pub(crate) taken: Vec<ValuePosition>,
 }
 

@@ -39,8 +39,6 @@ impl Report {
 pub(crate) struct Members {
     /// Nodes that count towards a majority even while unreachable: the metadata voters and the unfenced brokers.
     pub(crate) active: BTreeSet<i32>,
-    /// Nodes with a recent heartbeat.
-    pub(crate) reachable: BTreeSet<i32>,
     /// Whether any node, even a fenced one, is unreachable.
     pub(crate) has_unreachable: bool,
 }
@@ -74,13 +72,8 @@ impl Agreement {
         let fresh: BTreeMap<_, _> = fresh.map(|(id, it)| (*id, it.0)).collect();
         let mut clocks: Vec<_> = fresh.values().map(|it| it.system_ms).chain([own]).collect();
         clocks.sort_unstable();
-        let earlier_releases = self
-            .members
-            .reachable
-            .iter()
-            .filter(|id| !self.reports.contains_key(id));
-        let reachable: BTreeSet<_> = earlier_releases.chain(fresh.keys()).copied().collect();
-        let nodes = reachable.union(&self.members.active).count() + 1;
+        let others: BTreeSet<_> = fresh.keys().chain(&self.members.active).collect();
+        let nodes = others.len() + 1;
         let majority = nodes / 2 + 1;
         self.agreed = match nodes == 1 && !self.members.has_unreachable {
             true => None,
@@ -95,13 +88,11 @@ impl Agreement {
         if let Some(agreed) = self.agreed {
             return ClusterTime::Agreed(agreed);
         }
-        // Fall back to a reachable majority, which may be this node alone.
-        // The result is not stored, so it holds only while no report contradicts it.
-        let (earliest, latest) = (clocks[0], clocks[clocks.len() - 1]);
+        // This node alone is a majority. The result is not stored, so it holds only while no report contradicts it.
         let has_waited = !self.members.has_unreachable || self.has_waited;
-        match has_waited && reachable.len() + 1 >= majority && latest.saturating_sub(earliest) <= MAX_SPREAD_MS {
-            true => ClusterTime::Agreed(earliest),
-            false => ClusterTime::Unconfirmed(latest),
+        match has_waited && nodes == 1 {
+            true => ClusterTime::Agreed(own),
+            false => ClusterTime::Unconfirmed(clocks[clocks.len() - 1]),
         }
     }
 

@@ -37,14 +37,11 @@ impl Node {
             ids.filter(|id| *id != self.meta.node_id).collect()
         };
         let connected = self.peers.connected();
-        let (reachable, silent): (BTreeSet<_>, _) = others(true)
-            .into_iter()
-            .partition(|id| self.is_alive(*id) && connected.contains(id));
+        let is_silent = |id: &i32| !self.is_alive(*id) || !connected.contains(id);
         self.cluster_clock.set_members(Members {
             active: others(false),
-            reachable,
             // A node that has just joined does not know the others yet.
-            has_unreachable: !silent.is_empty() || image.broker(self.meta.node_id).is_none(),
+            has_unreachable: others(true).iter().any(is_silent) || image.broker(self.meta.node_id).is_none(),
         });
         // Sample the clock, so that retention detects a jump before its first check.
         self.segments.expiry_clock_ms();

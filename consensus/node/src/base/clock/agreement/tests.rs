@@ -29,7 +29,6 @@ fn after_a_start_only_a_majority_confirms_the_time() {
         assert_eq!(node.observe(&[wrong], 0), Unconfirmed(wrong));
         assert_eq!(node.observe(&[wrong], 60_000), Unconfirmed(wrong));
         assert_eq!(node.observe(&[wrong, 0], 61_000), Unconfirmed(wrong.max(0)));
-        node.members.reachable = [2].into();
         assert_eq!(node.observe(&[wrong], 65_000), Unconfirmed(wrong));
         assert_eq!(node.observe(&[wrong, 0, 0], 66_000), Agreed(0));
         assert_eq!(
@@ -70,12 +69,9 @@ fn a_majority_sets_the_time_but_delayed_reports_do_not() {
 #[test]
 fn uses_own_clock_without_reports_until_contradicted() {
     assert_eq!(new_agreement(1).observe(&[7], 0), Agreed(7));
-    let (mut among_earlier_releases, mut only_voter) = (new_agreement(3), new_agreement(1));
-    among_earlier_releases.members.reachable = [3].into();
+    let mut only_voter = new_agreement(1);
     only_voter.members.has_unreachable = true;
-    for mut node in [among_earlier_releases, only_voter] {
-        assert_eq!(node.observe(&[MONTH], 0), Unconfirmed(MONTH));
-        assert_eq!(node.observe(&[MONTH], STARTUP_WAIT_MS), Agreed(MONTH));
-        assert_eq!(node.observe(&[MONTH, 0], STARTUP_WAIT_MS), Unconfirmed(MONTH));
-    }
+    assert_eq!(only_voter.observe(&[MONTH], 0), Unconfirmed(MONTH));
+    assert_eq!(only_voter.observe(&[MONTH], STARTUP_WAIT_MS), Agreed(MONTH));
+    assert_eq!(only_voter.observe(&[MONTH, 0], STARTUP_WAIT_MS), Unconfirmed(MONTH));
 }
