@@ -17,7 +17,6 @@ pub struct Status {
     /// Partitions that are not fully healthy.
     pub lacking: Vec<DegradedPartition>,
     /// Broken links whose traffic a third node relays.
-    #[serde(default)]
     pub relayed: Vec<RelayedLink>,
     /// Pairs `(from, to)` of running nodes where `to` receives no heartbeats from `from`. Known only if several nodes
     /// were queried.
@@ -27,7 +26,6 @@ pub struct Status {
 
 /// The metadata quorum.
 #[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
 pub struct QuorumStatus {
     /// The current voters.
     pub voters: Vec<i32>,
@@ -67,13 +65,10 @@ pub struct NodeStatus {
     /// Partitions with too few replicas to ever tolerate the loss of this node.
     pub not_spread: Vec<String>,
     /// Partitions that would fall below `min.insync.replicas` if it stopped now.
-    #[serde(default)]
     pub below_min_isr: Vec<String>,
     /// Partitions with two replicas whose other replica cannot take over yet.
-    #[serde(default)]
     pub last_in_sync: Vec<String>,
     /// Partitions that even a clean shutdown makes unavailable.
-    #[serde(default)]
     pub interrupted: Vec<String>,
 }
 
@@ -102,7 +97,6 @@ pub struct DegradedPartition {
     /// Whether a reassignment is in progress.
     pub moving: bool,
     /// The offline replicas, longest log first.
-    #[serde(default)]
     pub stranded: Vec<OfflineReplica>,
 }
 

@@ -15,7 +15,6 @@ const CHUNK_CHARS: usize = 8_000;
 
 /// One node's view of a link.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
 pub struct Report {
     /// Whether this node has stopped mirroring because the link is promoted.
     pub(crate) is_promoted: bool,
@@ -28,7 +27,6 @@ pub struct Report {
 /// The progress of a topic's partitions on one node. Safety checks use sets of indexes instead of counts, because two
 /// nodes may both believe that they lead a partition.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
 pub(crate) struct MirrorProgress {
     /// Partitions that are verified and have no open transaction. After a promotion: partitions that may accept writes.
     pub(crate) settled: BTreeSet<i32>,
@@ -47,7 +45,6 @@ pub(crate) struct MirrorProgress {
 
 /// The result of one reconciler round, which compares the two clusters.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
 pub(crate) struct Comparison {
     /// The time since the round started.
     pub(crate) age_ms: u64,
@@ -67,7 +64,6 @@ pub(crate) struct Comparison {
 
 /// One topic of a [`Comparison`].
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
 pub(crate) struct TopicComparison {
     pub(crate) partitions: usize,
     /// `None` if an end offset is unknown.

@@ -70,10 +70,12 @@ mod tests {
     fn status(controller: Option<i32>, heard: &[i32]) -> Status {
         let node = |id| {
             json!({"id": id, "lives": heard.contains(&id), "to_be_replaced": false, "leads": 0, "replicas": 0, "needed_by": [],
-                   "not_spread": []})
+                   "not_spread": [], "below_min_isr": [], "last_in_sync": [], "interrupted": []})
         };
         let nodes = [1, 2, 3, 4].map(node);
-        serde_json::from_value(json!({"controller": controller, "nodes": nodes, "lacking": []})).unwrap()
+        let status = json!({"controller": controller, "nodes": nodes, "lacking": [], "relayed": [], "voters": [],
+                            "reserved_voters": [], "roles": {}});
+        serde_json::from_value(status).unwrap()
     }
 
     #[test]

@@ -77,7 +77,7 @@ async fn attempt(args: &ColumnsArgs) -> Result<(), ToolError> {
     let (name, cluster) = (&args.table.table, args.client.connect().await?);
     let rows = ExistingRows::of(&cluster, &args.client.cluster, name).await?;
     let Some(setting) = topic_setting(&cluster, name, SETTING).await? else {
-        bail!("this cluster does not support column types: they need a newer release of Weir");
+        bail!("this cluster does not support tables: they are a Weir feature");
     };
     let (current, origin) = match setting.trim() {
         "" if !args.clear => (registry_columns(&args.client.cluster, name).await, "registry"),

@@ -29,13 +29,10 @@ pub(crate) struct Stats {
     values: String,
     pub(super) indexes: Vec<String>,
     /// The size of the log on disk.
-    #[serde(default)]
     bytes: u64,
     /// Bytes of memory used by keys and indexes.
-    #[serde(default)]
     memory: u64,
     /// Keys whose latest record is not a valid row.
-    #[serde(default)]
     pub(super) invalid: u64,
     /// `invalid`, broken down by reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

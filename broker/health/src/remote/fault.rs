@@ -35,8 +35,7 @@ pub enum FaultKind {
     StateNotSaved,
     /// Deletions are paused after a recovery of the metadata.
     RecoveryUnconfirmed,
-    /// The leader cannot read its local log to upload it. Also used for unknown kinds.
-    #[serde(other)]
+    /// The leader cannot read its local log to upload it.
     Failed,
 }
 

@@ -14,7 +14,6 @@ pub use findings::remote_findings;
 
 /// The tiered storage status of one node, or merged from all nodes.
 #[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
 pub struct RemoteReport {
     /// The tiered topics, by name.
     pub topics: BTreeMap<String, TieredTopic>,

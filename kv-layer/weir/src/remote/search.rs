@@ -188,11 +188,12 @@ impl Table {
     }
 
     pub(crate) async fn known_columns(&self) -> Result<Arc<Columns>> {
-        match self.search(Map::from_iter([("columns".to_owned(), json!(true))])).await {
-            Ok(Some(text)) => parse::<ColumnsResponse>(&text)?.columns.parse().map(Arc::new),
-            // A broker that does not know the parameter has no declarations.
-            Ok(None) | Err(Error::Invalid { .. }) => Ok(Arc::default()),
-            Err(error) => Err(error),
+        match self
+            .search(Map::from_iter([("columns".to_owned(), json!(true))]))
+            .await?
+        {
+            Some(text) => parse::<ColumnsResponse>(&text)?.columns.parse().map(Arc::new),
+            None => Ok(Arc::default()),
         }
     }
 

@@ -82,9 +82,7 @@ async fn await_tie_breakers(
         let is_added = |name: &TopicPartition| states.get(name).is_some_and(|it| it.broker.is_some());
         match targets.iter().find(|(name, _)| !is_added(name)) {
             Some(((topic, index), _)) if stale_polls == MAX_STALE_POLLS => {
-                bail!(
-                    "{topic}-{index} has no tie-breaker: it was changed meanwhile, or the controller does not support them"
-                );
+                bail!("{topic}-{index} has no tie-breaker: it was changed meanwhile");
             }
             Some(_) => stale_polls += 1,
             None if targets.iter().any(|(name, _)| states[name].is_moving) => {}

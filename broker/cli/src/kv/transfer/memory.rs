@@ -31,7 +31,6 @@ const OUT_OF_MEMORY_ADVICE: &str = "raise weir.tables.memory.bytes and restart t
 
 #[derive(Deserialize)]
 struct Stats {
-    #[serde(default)]
     memory: u64,
 }
 
