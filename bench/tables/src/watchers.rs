@@ -92,13 +92,13 @@ pub async fn run(common: &CommonOptions, options: &Options) -> Result<()> {
             }
         }
     }
-    let (mut answered, mut told) = (Vec::new(), Vec::new());
+    let (mut answered, mut delivery_ms) = (Vec::new(), Vec::new());
     for row in 0..LATENCY_WRITES {
         let begun = Instant::now();
         rows.put(row.to_string(), VALUE).await?;
         answered.push(begun.elapsed().as_secs_f64() * 1e3);
         wait_for_delivery(&mut watching, &seen, (row + 1) * options.watchers).await?;
-        told.push(begun.elapsed().as_secs_f64() * 1e3);
+        delivery_ms.push(begun.elapsed().as_secs_f64() * 1e3);
     }
     let watchers = format!("{} watchers", options.watchers);
     figure(
@@ -107,7 +107,7 @@ pub async fn run(common: &CommonOptions, options: &Options) -> Result<()> {
     );
     figure(
         &format!("{watchers}: milliseconds until all have seen it"),
-        middle(&mut told),
+        middle(&mut delivery_ms),
     );
     let each = process.rss_anon()?.saturating_sub(before) as f64 / options.watchers as f64 / 1024.0;
     figure(&format!("{watchers}: memory of each, KiB"), each);

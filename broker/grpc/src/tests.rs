@@ -275,9 +275,9 @@ fn commit_body_matches_released_encoding() {
 #[test]
 fn trailers_stay_small() {
     let key = "é".repeat(8_000);
-    let told =
+    let reported =
         json!({"error": "conflict", "message": format!("row '{key}': read it again"), "key": key, "current": "0:7"});
-    let status = status(ApiError::from_json(412, told.to_string().as_bytes()));
+    let status = status(ApiError::from_json(412, reported.to_string().as_bytes()));
     assert!(status.message().len() < 1_000 && status.message().ends_with("read it again"));
     let trailer = status
         .metadata()
@@ -324,9 +324,9 @@ proptest! {
         let mut buffer = ChunkBuffer::default();
         let mut read = |piece| Lines::encode(Chunk::from_json(&buffer.push(piece, true), true)).0;
         let changes: Vec<Change> = text.as_bytes().chunks(size).flat_map(|piece| decoded(read(piece))).collect();
-        let told: Vec<_> = changes.iter().map(|change| (change.kind(), &*change.place)).collect();
+        let reported: Vec<_> = changes.iter().map(|change| (change.kind(), &*change.place)).collect();
         use change::Kind::{Expire, Place, Put, Restart};
-        prop_assert_eq!(told, [(Place, "0000-0-0"), (Put, "0000-1-0"), (Expire, "0000-2-0"), (Restart, "0000-3-0")]);
+        prop_assert_eq!(reported, [(Place, "0000-0-0"), (Put, "0000-1-0"), (Expire, "0000-2-0"), (Restart, "0000-3-0")]);
         let (put, deleted) = (changes[1].row.clone().unwrap(), changes[2].row.clone().unwrap());
         prop_assert_eq!((&put.key[..], &deleted.key[..]), ("é".as_bytes(), &[0xFF][..]));
         prop_assert_eq!(put.value, Some(crate::proto::row::Value::Data(vec![0, 0xFF].into())));

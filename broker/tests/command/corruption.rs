@@ -268,8 +268,8 @@ fn reports_corrupt_base_offset_in_live_log() {
     for offset in ["beginning", "4", "5"] {
         let said = weir.cli(&["consume", "t", "--exit", "--offset", offset]);
         assert_eq!(said.code, Some(1), "from {offset}: {}{}", said.out, said.err);
-        let told = ["t-0", "offset", "weir log verify"];
-        assert!(told.iter().all(|word| said.err.contains(word)), "{}", said.err);
+        let fragments = ["t-0", "offset", "weir log verify"];
+        assert!(fragments.iter().all(|word| said.err.contains(word)), "{}", said.err);
     }
     let health = weir.cli(&["cluster", "health"]);
     assert!(

@@ -139,13 +139,13 @@ fn consumer_group_survives_restart_and_supports_admin_commands() {
 
     assert_eq!(weir.json(&["group", "list"])[0]["kind"], "consumer");
     let group = &weir.json(&["group", "describe", "g"])[0];
-    let told = json!([
+    let reported = json!([
         group["state"],
         group["assignor"],
         group["lag"],
         group["members"][0]["partitions"]
     ]);
-    assert_eq!(told, json!(["Stable", "uniform", 3, 2]));
+    assert_eq!(reported, json!(["Stable", "uniform", 3, 2]));
     let delete = ["group", "delete", "g", "--yes"];
     assert_eq!(
         [weir.cli(&reset).code, weir.cli(&delete).code].map(|code| code == Some(0)),
@@ -298,13 +298,13 @@ fn streams_group_survives_restart_and_supports_admin_commands() {
 
     assert_eq!(weir.json(&["group", "list"])[0]["kind"], "streams");
     let group = &weir.json(&["group", "describe", "g"])[0];
-    let told = json!([
+    let reported = json!([
         group["state"],
         group["kind"],
         group["lag"],
         group["members"][0]["partitions"]
     ]);
-    assert_eq!(told, json!(["Stable", "streams", 3, 2]));
+    assert_eq!(reported, json!(["Stable", "streams", 3, 2]));
     let delete = ["group", "delete", "g", "--yes"];
     assert!(weir.cli(&reset).code != Some(0) && weir.cli(&delete).code != Some(0));
     let dump = log(&["dump", "--decode"], &weir.data.path().join("__consumer_offsets-1")).out;

@@ -82,13 +82,13 @@ fn watch_delivers_only_rows_matching_its_filter() {
     stream.write_all(request.as_bytes()).unwrap();
     let rows = BufReader::new(stream).lines().map(Result::unwrap);
     let mut rows = rows.filter_map(|line| serde_json::from_str::<Value>(line.strip_prefix("data: ")?).ok());
-    let mut told = || rows.next().map(|row| (row["key"].clone(), row["value"]["age"].clone()));
-    assert_eq!(told(), Some((json!("bo"), json!(44))));
+    let mut next_change = || rows.next().map(|row| (row["key"].clone(), row["value"]["age"].clone()));
+    assert_eq!(next_change(), Some((json!("bo"), json!(44))));
     http(&weir, "PATCH /kv/users/cy", &[], r#"{"age":6}"#);
     http(&weir, "PATCH /kv/users/bo", &[], r#"{"age":7}"#);
-    assert_eq!(told(), Some((json!("bo"), Value::Null)));
+    assert_eq!(next_change(), Some((json!("bo"), Value::Null)));
     http(&weir, "PATCH /kv/users/cy", &[], r#"{"age":60}"#);
-    assert_eq!(told(), Some((json!("cy"), json!(60))));
+    assert_eq!(next_change(), Some((json!("cy"), json!(60))));
 }
 
 #[test]

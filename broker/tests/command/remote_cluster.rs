@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use weir::Weir as Database;
 
 use crate::harness::Weir;
-use crate::shared::watch::told;
+use crate::shared::watch::next_changes;
 use crate::shared::{User, run_all, user};
 
 /// Starts three brokers and connects a client. Successive calls connect to a different broker first.
@@ -83,7 +83,7 @@ async fn client_and_watch_fail_over_to_new_leader() {
     let users = db.collection::<User>();
     users.put(&user("ana", 1)).await.unwrap();
     let mut watch = users.watch().with_current();
-    assert_eq!(told(&mut watch, 1).await, ["ana 1"]);
+    assert_eq!(next_changes(&mut watch, 1).await, ["ana 1"]);
     let can_spare_any = |broker: &Weir| {
         let status = broker.json(&["cluster", "status"]);
         let is_spared = |node: &Value| node["lives"] == true && node["needed_by"] == json!([]);
@@ -109,7 +109,7 @@ async fn client_and_watch_fail_over_to_new_leader() {
     while users.get("bo").await.unwrap().is_none() {
         _ = users.put(&user("bo", 1)).await;
     }
-    assert_eq!(told(&mut watch, 1).await, ["bo 1"]);
+    assert_eq!(next_changes(&mut watch, 1).await, ["bo 1"]);
 }
 
 run_all! { crate::remote_cluster::start_cluster();

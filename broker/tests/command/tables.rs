@@ -498,17 +498,20 @@ async fn watch_streams_changes_and_resumes_from_last_event_id() {
     let mut first = Watcher::new(&weir, "");
     weir.ok(&["produce", "users", "-K", ":"], "bo:{\"age\":1}\n");
     weir.ok(&["kv", "del", "users", "ana"], "");
-    let told = first.read_until("\"expired\":false");
-    let put = told.find("event: put\nid: ").unwrap_or_else(|| panic!("{told}"));
+    let events = first.read_until("\"expired\":false");
+    let put = events.find("event: put\nid: ").unwrap_or_else(|| panic!("{events}"));
     assert!(
-        told.contains(r#"data: {"key":"bo","revision":"0:1","value":{"age":1}}"#),
-        "{told}"
+        events.contains(r#"data: {"key":"bo","revision":"0:1","value":{"age":1}}"#),
+        "{events}"
     );
-    let id = told[put..].lines().nth(1).unwrap().strip_prefix("id: ").unwrap();
+    let id = events[put..].lines().nth(1).unwrap().strip_prefix("id: ").unwrap();
     // Resuming after the put delivers only the deletion.
     let mut again = Watcher::new(&weir, &format!("Last-Event-ID: {id}\r\n"));
-    let told = again.read_until("\"expired\":false");
-    assert!(told.contains("event: delete") && !told.contains("event: put"), "{told}");
+    let events = again.read_until("\"expired\":false");
+    assert!(
+        events.contains("event: delete") && !events.contains("event: put"),
+        "{events}"
+    );
     // Open watches do not delay shutdown.
     let begun = Instant::now();
     assert_eq!(weir.stop(), Some(0));

@@ -42,8 +42,7 @@ pub use data_dir::partition_dir::{count_strays, is_partition_name, topic_id_of};
 pub use data_dir::permissions::restrict_permissions;
 pub use data_dir::stored_settings::StoredSettings;
 pub use data_dir::{
-    ClusterIdentity, DataDirError, FORMAT, META, Meta, migrate, needs_migration, note_encryption, read as read_meta,
-    write as write_meta,
+    ClusterIdentity, DataDirError, FORMAT, META, Meta, migrate, needs_migration, note_encryption, read_meta, write_meta,
 };
 pub use lifecycle::start::seed::{Seed, SeedError, SeedLog, SeedTopic};
 pub use lifecycle::start::{OpenNode, RecoverMetadata, StartError, StoredMembers, stop_kind};

@@ -27,7 +27,7 @@ impl FromStr for WatchCursor {
 
 /// A position from which a watch can resume: a [`WatchCursor`] or a [`Revision`].
 pub trait Resume {
-    #[doc(hidden)]
+    /// Where the watch starts.
     fn place(self) -> From;
 }
 

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 use super::offsets::TopicPartition;
 use crate::cluster::{Cluster, Effect};
 use crate::error::{ClientError, ErrorCode, check_code, check_error_code, only_entry};
-use crate::member::{Generation, assigned_partitions};
+use crate::member::{Generation, decode_assignment};
 use crate::{str_bytes, topic_name};
 
 /// An entry of a ListGroups response.
@@ -114,7 +114,7 @@ impl Cluster {
                 client_id: member.client_id.to_string(),
                 host: member.client_host.trim_start_matches('/').to_owned(),
                 // Assignments are opaque to the broker. Only the consumer format is decoded.
-                partitions: assigned_partitions(&member.member_assignment).unwrap_or_default(),
+                partitions: decode_assignment(&member.member_assignment).unwrap_or_default(),
             });
             Ok(GroupDescription {
                 state: found.group_state.to_string(),

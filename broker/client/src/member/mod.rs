@@ -28,7 +28,7 @@ use super::error::{ClientError, ErrorCode, check_code};
 use super::str_bytes;
 use crate::millis;
 use assign::{ASSIGNORS, assign};
-pub(super) use protocol::decode_assignment as assigned_partitions;
+pub(super) use protocol::decode_assignment;
 
 const PROTOCOL_TYPE: &str = "consumer";
 const SESSION_TIMEOUT: Duration = Duration::from_secs(45);
@@ -220,7 +220,7 @@ impl Member {
         }
         let response = connection.call_within(&request, REBALANCE_TIMEOUT).await?;
         check_code(response.error_code, format_args!("group {}", self.group))?;
-        Ok(protocol::decode_assignment(&response.assignment).unwrap_or_default())
+        Ok(decode_assignment(&response.assignment).unwrap_or_default())
     }
 
     /// Computes all members' assignments, as the group leader.

@@ -25,13 +25,13 @@ fn parses_one_base64_or_hex_key_per_line() {
 fn key_command_fails_on_error_exit_timeout_or_large_output() {
     let patient = Duration::from_secs(60);
     assert_eq!(*run_key_command("echo key", patient).unwrap(), b"key\n");
-    for (command, limit, told) in [
+    for (command, limit, fragment) in [
         ("echo key; exit 3", patient, "exit status: 3"),
         ("exec yes", patient, "larger than 65536 bytes"),
         ("exec sleep 60", Duration::from_millis(20), "timed out after 20ms"),
         ("exec sleep 60 >&-", Duration::from_millis(20), "timed out after 20ms"),
     ] {
         let refused = run_key_command(command, limit).unwrap_err().to_string();
-        assert!(refused.contains(told), "{command}: {refused}");
+        assert!(refused.contains(fragment), "{command}: {refused}");
     }
 }

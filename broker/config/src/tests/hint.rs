@@ -7,7 +7,7 @@ fn error_for(name: &str, value: &str) -> String {
 
 #[test]
 fn value_with_unit_suffix_suggests_the_converted_number() {
-    for (name, value, told) in [
+    for (name, value, suffix) in [
         ("log.segment.bytes", "512MB", "write 512MB as 536870912"),
         (
             "log.retention.bytes",
@@ -25,7 +25,7 @@ fn value_with_unit_suffix_suggests_the_converted_number() {
         ("log.segment.bytes", "536_870_912", "write it as 536870912"),
         ("log.segment.bytes", "536,870,912", "write it as 536870912"),
     ] {
-        assert!(error_for(name, value).ends_with(told), "{}", error_for(name, value));
+        assert!(error_for(name, value).ends_with(suffix), "{}", error_for(name, value));
     }
     // No suggestion if the value does not convert to the property's unit.
     assert!(error_for("log.retention.hours", "5m").ends_with("expected a number of type INT"));

@@ -164,12 +164,12 @@ fn derives_cluster_membership_from_quorum_settings() {
     let voters = "controller.quorum.voters";
     let of_second = [("node.id", "2"), (voters, "1@a:9093,2@b:9093,3@c:9093")];
     let cluster = broker(&of_second).cluster.expect("a cluster of three");
-    let told: Vec<_> = cluster
+    let reported: Vec<_> = cluster
         .founders
         .iter()
         .map(|it| (it.id, it.address.to_string()))
         .collect();
-    assert_eq!(told[2], (Some(3), "c:9093".to_owned()));
+    assert_eq!(reported[2], (Some(3), "c:9093".to_owned()));
     assert_eq!(cluster.peer_listen, address("b:9093"));
     let with_listener = [
         ("controller.quorum.bootstrap.servers", "a:9093,b:9093"),

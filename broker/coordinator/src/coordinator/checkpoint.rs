@@ -19,8 +19,6 @@ use storage::log::LogReader;
 use super::partition::Coordinator;
 use crate::machine::{Machine, Now};
 
-pub(super) use storage::log::GROUP_CHECKPOINT as FILE;
-
 /// The minimum number of new records that triggers a checkpoint.
 const MIN_RECORDS_SINCE_CHECKPOINT: i64 = 20_000;
 /// The minimum number of new log bytes that triggers a checkpoint, regardless of the record count.
@@ -77,7 +75,7 @@ impl LastCheckpoint {
 /// Restores the shard from the partition's checkpoint, if there is one and it still matches the log.
 pub(super) fn restore(shard: &mut impl Machine, reader: &Arc<LogReader>, now: Now) -> LastCheckpoint {
     let files = reader.files();
-    let path = files.dir.join(FILE);
+    let path = files.dir.join(storage::log::GROUP_CHECKPOINT);
     let content = match read_file(&*files.disk, &path) {
         Ok(content) => content,
         Err(error) => {
@@ -152,7 +150,7 @@ impl<M: Machine> Coordinator<M> {
             return;
         };
         let files = reader.files();
-        let path = files.dir.join(FILE);
+        let path = files.dir.join(storage::log::GROUP_CHECKPOINT);
         match files.put_in_place(&path, &content) {
             Ok(()) => {
                 self.partition.note_new_name();

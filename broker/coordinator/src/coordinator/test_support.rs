@@ -8,11 +8,11 @@ use storage::record_batch::BatchError;
 use uuid::Uuid;
 
 use super::load::{LoadError, ShardLoader};
-use super::{Coordinator, Coordinators, checkpoint};
+use super::{Coordinator, Coordinators};
 use crate::group::Shard;
 
 /// The name of the checkpoint file in a partition's directory.
-pub const CHECKPOINT_FILE: &str = checkpoint::FILE;
+pub const CHECKPOINT_FILE: &str = storage::log::GROUP_CHECKPOINT;
 
 /// The applied offset of the coordinator's last checkpoint, or 0 if it has none.
 pub fn checkpoint_offset(coordinator: &Coordinator) -> i64 {

@@ -121,10 +121,10 @@ fn rejects_invalid_schemas_with_reason() {
         (record(json!([{"name": "a-b", "type": "int"}])), "invalid name"),
         (json!({"type": "array"}), "'items' is missing"),
     ] {
-        let told = Schema::parse(Format::Avro, &json.to_string(), &[])
+        let reported = Schema::parse(Format::Avro, &json.to_string(), &[])
             .unwrap_err()
             .to_string();
-        assert!(told.contains(why), "{json}: {told}");
+        assert!(reported.contains(why), "{json}: {reported}");
     }
 }
 
@@ -229,7 +229,7 @@ fn encodes_rows_losslessly_or_rejects_them() {
         {"name": "d", "type": decimal, "default": "\u{1}"},
         {"name": "e", "type": "int", "aliases": ["old"]},
     ]});
-    for (of, json, told) in [
+    for (of, json, reported) in [
         (&json!("long"), "-9223372036854775808", ":-9223372036854775808}"),
         (&json!("long"), "1.20e2", ":120}"),
         (&json!("long"), "1.5", "at a: 1.5 is not an integer"),
@@ -293,7 +293,7 @@ fn encodes_rows_losslessly_or_rejects_them() {
         ),
     ] {
         let written = round_trip(of, json);
-        assert!(written.contains(told), "{of} of {json}: {written}");
+        assert!(written.contains(reported), "{of} of {json}: {written}");
     }
 }
 
@@ -313,7 +313,7 @@ fn union_prefers_exact_branch_and_rejects_ambiguity() {
     ] {
         assert_eq!(round_trip(&of, json), format!(r#"{{"a":{json}}}"#), "{of}");
     }
-    for (of, json, told) in [
+    for (of, json, reported) in [
         (json!(["string", "float"]), "0.123456789012", ":0.12345679}"),
         (json!([text, more]), r#"{"at":1}"#, r#"{"at":1,"by":0}"#),
         (
@@ -323,7 +323,7 @@ fn union_prefers_exact_branch_and_rejects_ambiguity() {
         ),
     ] {
         let written = round_trip(&of, json);
-        assert!(written.contains(told), "{of} of {json}: {written}");
+        assert!(written.contains(reported), "{of} of {json}: {written}");
     }
 }
 

@@ -196,8 +196,11 @@ fn compatibility_check_covers_imported_references() {
         with("message Inner { optional float a = 1; }"),
     );
     assert!(one.cannot_read(&other)[0].starts_with("FIELD_SCALAR_KIND_CHANGED at Inner.a"));
-    let told = Schema::parse(Format::Protobuf, text, &[]).unwrap_err().to_string();
-    assert!(told.contains("a/inner.proto") && told.contains("references"), "{told}");
+    let reported = Schema::parse(Format::Protobuf, text, &[]).unwrap_err().to_string();
+    assert!(
+        reported.contains("a/inner.proto") && reported.contains("references"),
+        "{reported}"
+    );
 }
 
 #[test]
@@ -317,7 +320,7 @@ fn encodes_rows_losslessly_or_rejects_them() {
     ] {
         assert_eq!(write(schema, json, None), json);
     }
-    for (schema, json, told) in [
+    for (schema, json, reported) in [
         (&wide, r#"{"ID":1,"card":null}"#, r#"{"id":1,"lines":{},"marks":[]}"#),
         (&wide, r#"{"@type":"shop.Order.Note","text":"x"}"#, r#"{"text":"x"}"#),
         (
@@ -334,7 +337,7 @@ fn encodes_rows_losslessly_or_rejects_them() {
         (&two, r#"{"b":1}"#, "several messages"),
     ] {
         let written = write(schema, json, None);
-        assert!(written.contains(told), "{json}: {written}");
+        assert!(written.contains(reported), "{json}: {written}");
     }
     assert_eq!(write(&two, r#"{"b":1}"#, Some(b"\x02\x02")), r#"{"b":1}"#);
 }

@@ -86,14 +86,14 @@ fn tls_rejections_are_logged_with_reason() {
     assert!(!Conn::encrypted(&broker.address("LOGIN"), &broker.authority.0.pem(), None).is_served());
     broker.await_log("the client uses TLS, but this listener is SASL_PLAINTEXT");
 
-    for (sent, told) in [
+    for (sent, suffix) in [
         ("GET /kv/a/b HTTP/1.1\r\n\r\n", "use https://.\n"),
         ("*1\r\n$4\r\nPING\r\n", "--tls\r\n"),
     ] {
         let (mut wire, mut answer) = (broker.plain("BOTH"), String::new());
         wire.write_all(sent.as_bytes()).unwrap();
         wire.read_to_string(&mut answer).unwrap();
-        assert!(answer.ends_with(told), "{answer}");
+        assert!(answer.ends_with(suffix), "{answer}");
     }
 }
 

@@ -162,7 +162,7 @@ pub enum DataDirError {
 }
 
 /// Reads `weir.meta` without changing anything. Returns `None` if the file does not exist.
-pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Meta>, DataDirError> {
+pub fn read_meta(disk: &dyn Disk, dir: &Path) -> Result<Option<Meta>, DataDirError> {
     Ok(read_with_format(disk, dir)?.map(|(meta, _)| meta))
 }
 
@@ -236,14 +236,14 @@ pub(crate) fn open(
                 node_id,
                 place: None,
             };
-            write(disk, dir, &meta)?;
+            write_meta(disk, dir, &meta)?;
             Ok((meta, Format::default()))
         }
     }
 }
 
 /// Durably writes `weir.meta`.
-pub fn write(disk: &dyn Disk, dir: &Path, meta: &Meta) -> Result<(), DataDirError> {
+pub fn write_meta(disk: &dyn Disk, dir: &Path, meta: &Meta) -> Result<(), DataDirError> {
     let mut format = read_format(disk, dir)?;
     format.is_encrypted = disk.is_encrypted();
     write_with_format(disk, dir, meta, format)

@@ -156,7 +156,7 @@ fn run(seed: u64, _verbose: bool) -> u64 {
     for (offset, key, number) in &records {
         let before = latest.insert(key, *offset);
         assert!(conditions.get(number).is_none_or(|at| before == Some(*at)));
-        assert!(acknowledged.remove(number).is_none_or(|told| told == *offset));
+        assert!(acknowledged.remove(number).is_none_or(|reported| reported == *offset));
         let is_late = abandoned.get(number).is_some_and(|end| offset >= end);
         assert!(
             !is_late,

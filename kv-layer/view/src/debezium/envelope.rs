@@ -78,7 +78,7 @@ impl SchemaCache {
             let (schema, payload) = (Some(schema), payload.trim_ascii());
             return Some(Message { schema, payload });
         }
-        let (schema, payload) = split(text)?;
+        let (schema, payload) = split_envelope(text)?;
         let schema = schema.map(|schema| self.get_or_parse(schema));
         Some(Message { schema, payload })
     }
@@ -116,7 +116,7 @@ impl SchemaCache {
 }
 
 /// The schema, if there is one, and the payload. `None` if `text` is not JSON.
-pub(crate) fn split(text: &str) -> Option<(Option<&str>, &str)> {
+pub(crate) fn split_envelope(text: &str) -> Option<(Option<&str>, &str)> {
     let Some(fields) = json::members(text) else {
         return json::is_value(text.as_bytes()).then_some((None, text));
     };

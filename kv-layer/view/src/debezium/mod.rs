@@ -23,7 +23,7 @@ use std::borrow::Cow;
 use crate::Envelope;
 use crate::decoder::SourceEvent;
 pub use columns::registered_columns;
-pub(crate) use envelope::split as split_envelope;
+pub(crate) use envelope::split_envelope;
 pub(crate) use event::{CHANGE_MARKS, DELETED_FIELD, Unwrapper, is_flattened_change, is_marked_deleted};
 pub(crate) use unavailable::{fill_unavailable, has_placeholder};
 

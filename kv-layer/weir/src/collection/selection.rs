@@ -26,7 +26,7 @@ impl<V: Serialize + DeserializeOwned + Send + 'static> Plain for V {
 
 /// A field of rows of type `R`, or a tuple of up to twelve fields.
 pub trait Selection<R> {
-    #[doc(hidden)]
+    /// The selected fields.
     fn chosen(self) -> Chosen;
 }
 

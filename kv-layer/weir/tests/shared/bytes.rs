@@ -150,10 +150,10 @@ pub(crate) async fn keys_and_values_can_be_any_bytes(db: Weir) {
         watch_all.begin().await.unwrap();
         kv.put(key, key).await.unwrap();
         for watch in [&mut watch, &mut watch_all] {
-            let told = watch.next().await.unwrap();
+            let received = watch.next().await.unwrap();
             assert!(
-                matches!(&told, Ok(weir::KvChange::Put(row)) if row.key == key),
-                "{told:?}"
+                matches!(&received, Ok(weir::KvChange::Put(row)) if row.key == key),
+                "{received:?}"
             );
         }
         assert_eq!(kv.get(key).await.unwrap().as_deref(), Some(key));

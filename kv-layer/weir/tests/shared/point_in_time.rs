@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use weir::{Error, Revision, Weir};
 
-use super::watch::told;
+use super::watch::next_changes;
 use super::{User, ids, line, user};
 
 const HOUR_OF_HISTORY: [(&str, &str); 1] = [("min.compaction.lag.ms", "3600000")];
@@ -82,17 +82,17 @@ pub(crate) async fn watcher_group_resumes_after_confirmed_position(db: Weir) {
     users.put(&user("bo", 20)).await.unwrap();
     users.put(&user("cy", 30)).await.unwrap();
     let mut watch = mailer();
-    assert_eq!(told(&mut watch, 1).await, ["bo 20"]);
+    assert_eq!(next_changes(&mut watch, 1).await, ["bo 20"]);
     watch.confirm().await.unwrap();
-    assert_eq!(told(&mut watch, 1).await, ["cy 30"]);
+    assert_eq!(next_changes(&mut watch, 1).await, ["cy 30"]);
     drop(watch);
-    assert_eq!(told(&mut mailer().with_current(), 1).await, ["cy 30"]);
+    assert_eq!(next_changes(&mut mailer().with_current(), 1).await, ["cy 30"]);
     // Another group has its own position, and gets deletions for rows that it received before it restarted.
     let adults = || users.watch().group("adults").with_current().find(|u| u.age.gte(18));
     let mut watch = adults();
-    assert_eq!(told(&mut watch, 3).await, ["ana 31", "bo 20", "cy 30"]);
+    assert_eq!(next_changes(&mut watch, 3).await, ["ana 31", "bo 20", "cy 30"]);
     watch.confirm().await.unwrap();
     users.put(&user("ana", 3)).await.unwrap();
-    assert_eq!(told(&mut adults(), 1).await, ["ana gone"]);
+    assert_eq!(next_changes(&mut adults(), 1).await, ["ana gone"]);
     assert!(users.watch().confirm().await.is_err() && users.watch().group("").begin().await.is_err());
 }

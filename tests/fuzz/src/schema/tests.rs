@@ -60,10 +60,10 @@ fn every_supported_api_version_round_trips() {
                 assert!(message.versions.contains(&version), "{} {version}", api.name);
                 let mut values = SequentialValues::default();
                 let bytes = write(message, version, &mut values);
-                let mut told = Vec::new();
-                let read = read(message, version, &bytes, |_, value| told.push(value));
+                let mut visited = Vec::new();
+                let read = read(message, version, &bytes, |_, value| visited.push(value));
                 assert_eq!(read, Ok(()), "{what} {} {version}", api.name);
-                assert_eq!(told, values.written, "{what} {} {version}", api.name);
+                assert_eq!(visited, values.written, "{what} {} {version}", api.name);
             }
         }
     }

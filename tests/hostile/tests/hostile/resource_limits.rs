@@ -173,15 +173,15 @@ fn file_size_limit_rejects_writes_until_raised() {
         "{}",
         fixture.with_log("expected the same error as on a full disk")
     );
-    let told = get(broker.admin, "/readyz").unwrap();
+    let readiness = get(broker.admin, "/readyz").unwrap();
     assert!(
-        told.contains("long-0") && told.contains("limit of file sizes"),
-        "{told}"
+        readiness.contains("long-0") && readiness.contains("limit of file sizes"),
+        "{readiness}"
     );
     limit("unlimited");
     // The partition recovers without a client request.
     retry("recovery", &fixture, || match get(broker.admin, "/readyz")? {
-        told if told.contains("long-0") => Err(told),
+        readiness if readiness.contains("long-0") => Err(readiness),
         _ => Ok(()),
     });
     produce(&mut client, "long", 0, LIMIT * 2, 1).unwrap();

@@ -1,6 +1,6 @@
 //! `concat`, `format` and `string_agg`.
 
-use super::quote::{identifier, literal};
+use super::quote::{literal, quote_identifier};
 use crate::Type::{Any, Bytea, Int4, Text};
 use crate::{Accumulator, Aggregate, Call, Error, Function, Result, Value, from_text, to_text};
 
@@ -71,7 +71,7 @@ fn format(a: &[Value], call: &Call<'_>) -> Result<Value> {
         let text = match rest.chars().next() {
             Some('s') => argument(position)?.unwrap_or_default(),
             Some('L') => argument(position)?.map_or("NULL".to_owned(), |it| literal(&it)),
-            Some('I') => identifier(&argument(position)?.ok_or_else(null_identifier)?),
+            Some('I') => quote_identifier(&argument(position)?.ok_or_else(null_identifier)?),
             Some(other) => {
                 return Err(Error::invalid(format!(
                     "unrecognized format() type specifier \"{other}\""

@@ -10,7 +10,7 @@ mod quote;
 mod regex;
 mod strings;
 
-pub use quote::identifier as quote_identifier;
+pub use quote::quote_identifier;
 
 pub(crate) use convert::{apply_modifiers, cast, from_binary, from_text, to_binary, to_text};
 

@@ -26,7 +26,7 @@ const SPACES: [char; 5] = [' ', '\t', '\n', '\r', '\x0c'];
 
 #[rustfmt::skip]
 pub(super) const FUNCTIONS: &[Function] = &[
-    Function::new("quote_ident", &[Text], Text, |a, _| Ok(identifier(a[0].text()).into())),
+    Function::new("quote_ident", &[Text], Text, |a, _| Ok(quote_identifier(a[0].text()).into())),
     Function::new("quote_literal", &[Text], Text, quote_value),
     Function::new("quote_literal", &[AnyElement], Text, quote_value),
     Function::new("quote_nullable", &[Text], Text, quote_value).accepts_null(),
@@ -36,7 +36,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
 ];
 
 /// Quotes a name if SQL requires it.
-pub fn identifier(name: &str) -> String {
+pub fn quote_identifier(name: &str) -> String {
     let is_plain = name.starts_with(|c: char| !c.is_ascii_digit())
         && name.bytes().all(|it| matches!(it, b'a'..=b'z' | b'0'..=b'9' | b'_'));
     match is_plain && KEYWORDS.binary_search(&name).is_err() {

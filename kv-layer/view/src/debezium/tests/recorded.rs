@@ -44,7 +44,7 @@ fn every_form_of_the_placeholder_is_filled() {
     let columns = ["t", "b", "j", "x", "h", "ta", "ia", "la", "ua", "ja", "ba", "da"];
     let old = Value::from_iter(columns.map(|column| (column, "kept"))).to_string();
     let with_schema = recorded("toast").1;
-    let without_schema = envelope::split(with_schema).unwrap().1;
+    let without_schema = envelope::split_envelope(with_schema).unwrap().1;
     for value in [with_schema, without_schema] {
         let Ok(Event::Row {
             json,

@@ -91,8 +91,8 @@ fn leaderless_partition_reports_last_leader_epoch() {
     cluster.kill(led.leader_id.0);
     for at in others {
         cluster.await_topic(at, TOPIC, "the partition is leaderless at its last epoch", |topic| {
-            let told = &topic.partitions[0];
-            told.leader_id.0 == -1 && told.leader_epoch >= led.leader_epoch
+            let reported = &topic.partitions[0];
+            reported.leader_id.0 == -1 && reported.leader_epoch >= led.leader_epoch
         });
     }
     cluster.restart(led.leader_id.0);

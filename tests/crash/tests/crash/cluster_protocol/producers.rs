@@ -81,7 +81,7 @@ fn new_leader_detects_duplicate_older_than_last_five_batches() {
             TIMESTAMP,
         );
         cluster.wait_until("a leader responds", || {
-            let mut told = cluster.running().into_iter().map(|id| {
+            let mut reported = cluster.running().into_iter().map(|id| {
                 match cluster.connect(id).produce(TOPIC, 0, batch.clone(), Acks::All) {
                     Ok(offset) => Some(Ok(offset)),
                     Err(ClientError::Refused {
@@ -90,7 +90,9 @@ fn new_leader_detects_duplicate_older_than_last_five_batches() {
                     Err(_) => None,
                 }
             });
-            told.find_map(|told| told).ok_or_else(|| "no leader".to_owned())
+            reported
+                .find_map(|reported| reported)
+                .ok_or_else(|| "no leader".to_owned())
         })
     };
     // Start at sequence 1, as if the producer's first batch had been lost in transit.
@@ -98,8 +100,8 @@ fn new_leader_detects_duplicate_older_than_last_five_batches() {
         assert_eq!(send(&cluster, sequence), Ok(i64::from(sequence) - 1));
     }
     cluster.kill(await_leader(&cluster));
-    let told = [0, 1, 3, 4, 10, 9].map(|sequence| send(&cluster, sequence));
-    assert_eq!(told, [Err(45), Err(46), Err(46), Ok(3), Err(45), Ok(8)]);
+    let reported = [0, 1, 3, 4, 10, 9].map(|sequence| send(&cluster, sequence));
+    assert_eq!(reported, [Err(45), Err(46), Err(46), Ok(3), Err(45), Ok(8)]);
 }
 
 /// On OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka resends other partitions' in-flight batches with new sequence numbers,
