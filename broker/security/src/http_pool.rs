@@ -115,9 +115,12 @@ fn describe(error: &hyper::Error, was_sent: bool) -> SendError {
     }
 }
 
-/// The idle connections, each with the time of its last response.
+/// A connection, and the time of its last response.
+type Idle<P> = (Connection<P>, Instant);
+
+/// The idle connections.
 #[derive(Debug)]
-pub struct Pool<P>(Arc<Mutex<Vec<(Connection<P>, Instant)>>>);
+pub struct Pool<P>(Arc<Mutex<Vec<Idle<P>>>>);
 
 impl<P> Default for Pool<P> {
     fn default() -> Self {
