@@ -155,7 +155,7 @@ fn amounts(cell: &[u8]) -> [Option<i64>; 2] {
     } else {
         1
     };
-    [b'.', b','].map(|separator| {
+    b".,".map(|separator| {
         let (mut value, mut place) = (0i64, None::<i64>);
         for &byte in digits {
             match (byte, place) {
