@@ -97,6 +97,7 @@ fn added_field_has_its_default_in_reads_queries_and_indexes() {
 #[test]
 fn watch_fails_at_an_undecodable_value_until_it_is_skipped_or_overwritten() {
     let weir = start("n");
+    weir.ok(&["config", "set", "kv.invalid=skip", "--topic", "t"], "");
     register_avro(&weir, &[&json!({"name": "n", "type": "int"})]);
     produce(&weir, "a", b"\x02");
     produce(&weir, "b", b"\x80");
