@@ -154,7 +154,7 @@ fn rows_of_totals_are_recognized_by_their_sums() {
         "a;450;\nb;450;",
         "a;450;\nb;500;\nTotal Recall;951;",
     ] {
-        let (kept, _) = lines(&format!("item;n;price\n{rows}\n"), &options(&["item"])).unwrap();
+        let (kept, _) = lines(format!("item;n;price\n{rows}\n"), &options(&["item"])).unwrap();
         assert_eq!(kept.len(), rows.lines().count());
     }
 }
