@@ -211,7 +211,7 @@ f:{}
         for output in ["limit=5", "count", "sum=age", "order=age&limit=1"] {
             let failed = http(&weir, &format!("GET /kv/{table}?where=age%3E18&{output}"), &[], "");
             let names_cause = failed.body.contains("row 'odd'") && failed.body.contains("field age");
-            assert!(failed.status >= 400 && names_cause, "{table} {output}: {}", failed.body);
+            assert!(failed.status == 400 && names_cause, "{table} {output}: {}", failed.body);
         }
         let count = |condition, more| query(&weir, table, condition, &format!("&count{more}"))["count"].clone();
         assert_eq!(count("age > 50", ""), 1);

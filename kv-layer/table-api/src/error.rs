@@ -78,13 +78,12 @@ impl ApiError {
 impl From<Error> for ApiError {
     fn from(error: Error) -> Self {
         let status = match &error {
-            Error::Invalid { .. } | Error::NeedsIndex { .. } => 400,
+            Error::Invalid { .. } | Error::NeedsIndex { .. } | Error::Decode { .. } => 400,
             Error::NotFound { .. } => 404,
             Error::Exists { .. } => 409,
             Error::Conflict { .. } => 412,
             Error::TooLarge { .. } => 413,
             Error::Elsewhere(_) => 421,
-            Error::Decode { .. } => 500,
             Error::Timeout => 504,
             Error::Full(_) => 507,
             _ => 503,
