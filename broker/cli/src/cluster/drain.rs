@@ -72,13 +72,15 @@ struct Reassignment {
 impl Report for DrainReport {
     fn draw(&self, page: &mut Page) {
         let id = self.node;
-        let count = plural(self.moved.len() as u64, "partition");
         if self.is_planned {
             Table::of(&self.moved)
                 .column("partition", |it| Cell::strong(format!("{}-{}", it.topic, it.partition)))
                 .column("replicas", |it| Cell::plain(id_list(&it.replicas)))
                 .draw(page);
         } else {
+            // A partition that stays only gets another preferred leader.
+            let moved = self.moved.iter().filter(|it| !it.replicas.contains(&id));
+            let count = plural(moved.count() as u64, "partition");
             page.line(Cell::plain(format!("moved {count} of node {id}")));
         }
         if !self.tie_breakers.is_empty() {
@@ -337,7 +339,8 @@ pub(super) async fn run(args: &DrainArgs) -> Result<(), ToolError> {
             }
             if left != std::mem::replace(&mut reported, left) {
                 args.client.note(&format!(
-                    "{left} partitions are being reassigned; Ctrl-C does not cancel the reassignment"
+                    "reassigning {}; Ctrl-C does not cancel the reassignment",
+                    plural(left as u64, "partition")
                 ));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
