@@ -382,14 +382,16 @@ async fn share_state_ahead_of_the_log_skips_no_new_records() {
 }
 
 #[tokio::test]
-async fn rejects_oversized_group_id() {
+async fn oversized_group_id_closes_the_connection() {
     let node = TestNode::start(&ONE_PARTITION);
-    for (bytes, error) in [(32_767, 0), (32_768, ResponseError::InvalidRequest.code())] {
-        let fetch = ShareFetchRequest::default()
+    let fetch = |bytes: usize| {
+        ShareFetchRequest::default()
             .with_group_id(Some(text(&"g".repeat(bytes)).into()))
-            .with_member_id(Some(text("one")));
-        assert_eq!(node.call(1, &fetch).await.error_code, error);
-    }
+            .with_member_id(Some(text("one")))
+    };
+    assert_eq!(node.call(1, &fetch(32_767)).await.error_code, 0);
+    let outcome = node.outcome(ApiKey::ShareFetch as i16, 1, &fetch(32_768)).await;
+    assert!(matches!(outcome, Outcome::Close(_)), "{outcome:?}");
 }
 
 #[tokio::test]
