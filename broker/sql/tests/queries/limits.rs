@@ -176,7 +176,7 @@ async fn function_results_and_window_rows_count_against_the_memory_limit() {
     let many = "select max(length(v::text || 'aaaaaaaaaaaaaaaa')) from generate_series(1, 400000) v";
     assert_eq!(rows(&engine, &source, many).await, json!([[22]]));
     let usual = "select s || 1, s || null, concat(s, null, true), concat_ws('-', 1, null, 2), concat_ws(null, s), \
-                 replace(s, 'aaaa', 'b'), regexp_replace(s, 'a+', 'c'), lpad('7', 3, '0'), to_char(date '2024-03-05', '%d'), \
+                 replace(s, 'aaaa', 'b'), regexp_replace(s, 'a+', 'c'), lpad('7', 3, '0'), to_char(date '2024-03-05', 'DD'), \
                  quote_ident('A'), row_number() over (order by s), count(*) over () from t where s like 'a' || '%' group by s";
     assert_eq!(
         rows(&engine, &source, usual).await,
