@@ -10,7 +10,7 @@ part_lint() {
     # The published crates.
     check cargo package --quiet --locked --allow-dirty --no-verify -p weir-storage -p weir-consensus -p weir-balance \
         -p weir-metadata -p weir-tiered-storage -p weir-node -p weir-security -p weir-client -p weir-model \
-        -p weir-text -p weir-tables -p weir-settings -p weir-derive -p weir
+        -p weir-wire-validation -p weir-text -p weir-tables -p weir-settings -p weir-derive -p weir
     check "$tools/bin/ruff" check --quiet
     # Packages are also built with an older Python than the tests need.
     check mypy --python-version 3.10 broker/package/*.py

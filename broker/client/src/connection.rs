@@ -27,7 +27,6 @@ use super::cluster::hung::{HUNG_REASON, Watchdog};
 use super::error::{ClientError, check_code};
 use super::str_bytes;
 use super::versions::{Versions, client_range};
-use crate::schema;
 
 /// Maximum size of a response.
 pub const MAX_ANSWER_BYTES: usize = 256 << 20;
@@ -299,7 +298,7 @@ impl Connection {
     ) -> Result<T, ClientError> {
         let header = ResponseHeader::decode(response, T::header_version(version));
         header.map_err(|error| self.malformed_response_error(key, version, &error))?;
-        schema::check_response(key, version, response)
+        validation::check_response(key, version, response)
             .map_err(|error| self.malformed_response_error(key, version, &error))?;
         T::decode(response, version).map_err(|error| self.malformed_response_error(key, version, &error))
     }

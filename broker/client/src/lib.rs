@@ -4,7 +4,7 @@
 //! [`MAX_ANSWER_BYTES`] long and is read incrementally; a batch decompresses to at most [`MAX_DECOMPRESSED_BYTES`].
 //!
 //! [`connection`] sends requests over one socket and correlates the responses; [`cluster`] tracks the brokers and
-//! retries requests; [`admin`], [`produce`] and [`consume`] build the requests. [`schema`] validates each message
+//! retries requests; [`admin`], [`produce`] and [`consume`] build the requests. [`validation`] validates each message
 //! before decoding, and the broker uses it for requests too.
 
 mod address;
@@ -15,7 +15,6 @@ pub mod consume;
 pub mod error;
 pub mod member;
 pub mod produce;
-pub mod schema;
 mod versions;
 
 #[cfg(test)]

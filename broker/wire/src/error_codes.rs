@@ -20,7 +20,7 @@ impl Response {
         };
         body.advance(header_len.min(body.remaining));
         // A malformed response, which another broker could send, has no further codes.
-        _ = client::schema::visit_error_codes(api.key, version, body, visit);
+        _ = validation::visit_error_codes(api.key, version, body, visit);
     }
 }
 

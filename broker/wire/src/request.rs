@@ -3,13 +3,12 @@
 //! Bytes after the last field are ignored, as Kafka ignores them. Decoded strings and bytes are slices of the frame and
 //! hold the buffer that it was read into: copy what is kept longer than the request.
 //!
-//! The codec preallocates the counts that a message declares, so [`schema`] validates it first. An empty string takes
+//! The codec preallocates the counts that a message declares, so [`validation`] validates it first. An empty string takes
 //! one byte on the wire but 32 or more when decoded, so the number of fields is also limited to [`MAX_FIELDS`].
 
 use bytes::Bytes;
 use kafka_protocol::protocol::{Request, StrBytes};
 
-use super::schema;
 use crate::{DecodeError, Reader};
 
 /// Maximum fields per request; a length and its content count separately. Each takes up to about 60 bytes when decoded.
@@ -17,7 +16,7 @@ pub const MAX_FIELDS: usize = 1 << 20;
 
 /// Decodes a body. For Produce use [`super::produce`].
 pub fn decode<T: Request>(body: &Bytes, version: i16) -> Result<T, DecodeError> {
-    schema::check_request(T::KEY, version, body, MAX_FIELDS)?;
+    validation::check_request(T::KEY, version, body, MAX_FIELDS)?;
     T::decode(&mut body.clone(), version).map_err(|error| DecodeError::Codec(error.to_string()))
 }
 

@@ -13,7 +13,7 @@ use crate::share::queue::{AcknowledgeType, Acknowledgement, Acquired};
 use crate::share::sessions::Place;
 use weir_wire::fetch_response::{NodeEndpoint, write_endpoints};
 use weir_wire::request::MAX_FIELDS;
-use weir_wire::{DecodeError, EncodeError, Part, Reader, RequestHeader, Response, Writer, schema};
+use weir_wire::{DecodeError, EncodeError, Part, Reader, RequestHeader, Response, Writer, validation};
 
 /// The first version with lock renewal and with an acquire mode for an exact number of records.
 const LOCK_RENEWAL_VERSION: i16 = 2;
@@ -56,7 +56,7 @@ pub struct Limits {
 
 pub fn decode(header: &RequestHeader, body: &Bytes) -> Result<ShareRequest, DecodeError> {
     let (is_fetch, version) = (header.api.is(ApiKey::ShareFetch), header.api_version);
-    schema::check_request(header.api.key, version, body, MAX_FIELDS)?;
+    validation::check_request(header.api.key, version, body, MAX_FIELDS)?;
     let reader = &mut Reader::new(body, true);
     let mut request = ShareRequest {
         group: reader.nullable_string()?.map(Arc::from),

@@ -20,7 +20,7 @@ use crate::share::state::record::put_spans;
 use crate::share::state::{EpochEnd, Fence, OrderId, Span, StateRequest, Stored, UNSET};
 use crate::share::{Key, Refused};
 use weir_wire::request::MAX_FIELDS;
-use weir_wire::{DecodeError, Reader, Writer, schema};
+use weir_wire::{DecodeError, Reader, Writer, validation};
 
 /// The first version in which writes and summaries carry the delivery complete count (KIP-1226).
 const DELIVERY_COMPLETE_COUNT_VERSION: i16 = 1;
@@ -49,7 +49,7 @@ pub fn decode_request(
     version: i16,
     body: &Bytes,
 ) -> Result<(Arc<str>, ByTopic<StateRequest>), DecodeError> {
-    schema::check_request(api as i16, version, body, MAX_FIELDS)?;
+    validation::check_request(api as i16, version, body, MAX_FIELDS)?;
     let mut reader = Reader::new(body, true);
     let group = reader.string()?.into();
     let mut topics = read_by_topic(&mut reader, |reader| {

@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use node::TopicKey;
-use weir_wire::{Reader, RequestHeader, schema, versions};
+use weir_wire::{Reader, RequestHeader, validation, versions};
 
 use super::{Broker, timeout};
 
@@ -61,7 +61,7 @@ impl PeerRequest {
     pub(super) fn response_body(&self, frame: Bytes) -> Option<Bytes> {
         let mut header = Reader::new(&frame, true);
         header.i32().and_then(|_| header.skip_tagged_fields()).ok()?;
-        schema::check_response(self.key as i16, self.version, header.rest()).ok()?;
+        validation::check_response(self.key as i16, self.version, header.rest()).ok()?;
         Some(frame.slice_ref(header.rest()))
     }
 }

@@ -230,7 +230,7 @@ impl Session {
 
     fn handle_authenticate(self: &Arc<Self>, request: &Request) -> Outcome {
         let (key, version) = (request.header.api.key, request.header.api_version);
-        if let Err(error) = client::schema::check_request(key, version, &request.body, MAX_FIELDS) {
+        if let Err(error) = weir_wire::validation::check_request(key, version, &request.body, MAX_FIELDS) {
             return error.into();
         }
         let token = match request.decode::<SaslAuthenticateRequest>() {

@@ -1,11 +1,11 @@
 use bytes::Buf;
-use client::schema::MESSAGES;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::produce_response::{NodeEndpoint, TopicProduceResponse};
 use kafka_protocol::messages::{
     ApiVersionsResponse, MetadataResponse, OffsetDeleteResponse, RenewDelegationTokenResponse,
 };
 use kafka_protocol::protocol::{Encodable, HeaderVersion};
+use validation::MESSAGES;
 
 use super::*;
 use crate::versions::{APIS, by_key};

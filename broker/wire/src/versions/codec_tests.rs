@@ -14,7 +14,7 @@ fn check<R: Request>() -> i16 {
             let mut bytes = BytesMut::new();
             let request = R::decode(&mut Bytes::from(vec![0; 200]), version);
             if request.is_ok_and(|request| request.encode(&mut bytes, version).is_ok()) {
-                let result = client::schema::check_request(api.key, version, &bytes, 1000);
+                let result = validation::check_request(api.key, version, &bytes, 1000);
                 assert_eq!(result, Ok(()), "{} {version}", api.name);
             }
         }

@@ -1,6 +1,6 @@
 //! Kafka's message schemas, used to build requests and parse responses.
 //!
-//! The schemas are the broker's own, from `client/src/schema/messages.txt`. Invariant: [`write`] produces a valid
+//! The schemas are the broker's own, from `broker/wire/validation/src/messages.txt`. Invariant: [`write`] produces a valid
 //! message from any values.
 
 mod parse;
@@ -100,7 +100,7 @@ impl Messages {
 }
 
 /// The schemas of all client APIs.
-pub static MESSAGES: LazyLock<Messages> = LazyLock::new(|| parse::messages(weir_wire::schema::MESSAGES));
+pub static MESSAGES: LazyLock<Messages> = LazyLock::new(|| parse::messages(weir_wire::validation::MESSAGES));
 
 impl Message {
     /// Returns one encoded message per array, in which that array's length is replaced by the maximum encodable value.

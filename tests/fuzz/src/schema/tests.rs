@@ -40,7 +40,7 @@ impl Values for SequentialValues {
     }
 }
 
-/// If this fails for a new API, regenerate the schemas with `client/src/schema/messages.py`.
+/// If this fails for a new API, regenerate the schemas with `broker/wire/validation/src/messages.py`.
 #[test]
 fn every_supported_api_version_round_trips() {
     for api in &APIS {
@@ -85,7 +85,7 @@ fn rejects_truncated_message_and_trailing_bytes() {
 /// The broker's own validation uses the same schemas, and must consume exactly the whole message.
 #[test]
 fn broker_rejects_truncated_messages_and_huge_array_lengths() {
-    use weir_wire::schema::{check_request, check_response};
+    use weir_wire::validation::{check_request, check_response};
     for api in &APIS {
         let key = api.key;
         for version in api.min..=api.max {

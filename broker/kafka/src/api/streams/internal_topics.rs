@@ -9,7 +9,7 @@ use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{ApiKey, CreateTopicsRequest, CreateTopicsResponse};
 use kafka_protocol::protocol::{Decodable, Encodable};
 use weir_network::connection::{ConnectionInfo, Request};
-use weir_wire::{RequestHeader, schema, versions};
+use weir_wire::{RequestHeader, validation, versions};
 
 use crate::api::{Api, Context};
 
@@ -58,7 +58,8 @@ impl CreationRequest {
         let bytes = api.handle_forwarded(&origin, frame.freeze());
         let bytes = bytes.await?;
         let mut body = bytes.slice(RESPONSE_HEADER_BYTES.min(bytes.len())..);
-        schema::check_response(CREATE_TOPICS_KEY, CREATE_TOPICS_VERSION, &body).map_err(|error| error.to_string())?;
+        validation::check_response(CREATE_TOPICS_KEY, CREATE_TOPICS_VERSION, &body)
+            .map_err(|error| error.to_string())?;
         let response =
             CreateTopicsResponse::decode(&mut body, CREATE_TOPICS_VERSION).map_err(|error| error.to_string())?;
         let failure = response.topics.iter().find_map(|topic| {

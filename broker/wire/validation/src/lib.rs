@@ -7,6 +7,8 @@
 //! `messages.py` generates `messages.txt`, the fields of all client-facing messages, from Kafka's schemas. [`plan`]
 //! compiles each message version into validation steps on first use, and [`validate`] runs them.
 
+#![forbid(unsafe_code)]
+
 mod plan;
 mod validate;
 

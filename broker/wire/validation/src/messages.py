@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Makes messages.txt, the field tables of Kafka's messages, from the schemas in a kafka-clients jar.
 
-    python3 broker/client/src/schema/messages.py target/compat/libs/kafka-clients-4.4.0.jar > messages.txt
+    python3 broker/wire/validation/src/messages.py target/compat/libs/kafka-clients-4.4.0.jar > messages.txt
 
 A line `request KEY NAME FIRST-LAST FLEXIBLE_FROM` (or `response`), then its fields, as many dots as they are deep:
 `. NAME TYPE VERSIONS [null=VERSIONS] [tag=NUMBER@VERSIONS] [entity=KIND] [default=VALUE]`. A structure's type is `{}`.
