@@ -22,8 +22,10 @@ use filter::{MatchedRecord, RecordFilter};
 use partition_reader::{PartitionReader, ReadBudget};
 
 const RECORDS_PER_PAGE: usize = 50;
-/// Time budget per request.
-const MAX_READ_TIME: Duration = Duration::from_millis(750);
+/// Time budget per request. A page that exceeds it is out of order, and a live tail skips the rest.
+const MAX_READ_TIME: Duration = Duration::from_secs(10);
+/// A search usually spends its whole budget, and reports its progress after each request.
+const MAX_SEARCH_TIME: Duration = Duration::from_millis(750);
 /// Byte budget per request.
 const MAX_READ_BYTES: usize = 64 << 20;
 /// Maximum partitions per request, so that the cursor fits in the HTTP request head.
@@ -98,7 +100,12 @@ pub(super) async fn read_page(request: &ConsoleRequest, params: &Params) -> Resu
         readers.push((slot, PartitionReader::new(partition, left, is_forward)));
     }
     let before: i64 = readers.iter().map(|(_, reader)| reader.remaining()).sum();
-    let mut budget = ReadBudget::new(Instant::now() + MAX_READ_TIME, max_bytes);
+    let max_time = if filter.is_search() {
+        MAX_SEARCH_TIME
+    } else {
+        MAX_READ_TIME
+    };
+    let mut budget = ReadBudget::new(Instant::now() + max_time, max_bytes);
     let records = merge_by_timestamp(request, &mut readers, &filter, &mut budget).await?;
     request.authorize(Operation::Read, ResourceType::Topic, name)?;
     let left: i64 = readers.iter().map(|(_, reader)| reader.remaining()).sum();
