@@ -22,7 +22,7 @@ use filter::{MatchedRecord, RecordFilter};
 use partition_reader::{PartitionReader, ReadBudget};
 
 const RECORDS_PER_PAGE: usize = 50;
-/// Time budget per request. A page that exceeds it is out of order, and a live tail skips the rest.
+/// Time budget per request. A page that exceeds it fails, because it would lack the records of some partitions.
 const MAX_READ_TIME: Duration = Duration::from_secs(10);
 /// A search usually spends its whole budget, and reports its progress after each request.
 const MAX_SEARCH_TIME: Duration = Duration::from_millis(750);
@@ -105,8 +105,14 @@ pub(super) async fn read_page(request: &ConsoleRequest, params: &Params) -> Resu
     } else {
         MAX_READ_TIME
     };
-    let mut budget = ReadBudget::new(Instant::now() + max_time, max_bytes);
+    let deadline = Instant::now() + max_time;
+    let mut budget = ReadBudget::new(deadline, max_bytes);
     let records = merge_by_timestamp(request, &mut readers, &filter, &mut budget).await?;
+    if !filter.is_search() && Instant::now() >= deadline {
+        return Err(ConsoleError::unavailable(format!(
+            "the partitions of {name} could not be read within {max_time:?}: try again, or select one"
+        )));
+    }
     request.authorize(Operation::Read, ResourceType::Topic, name)?;
     let left: i64 = readers.iter().map(|(_, reader)| reader.remaining()).sum();
     for (slot, reader) in &readers {
