@@ -82,21 +82,11 @@ part_hostile() {
 # These assert on latency under overload, which needs an optimized binary.
 part_attacks() { WEIR_BIN=$optimized_weir cargo_test --test hostile -- --test-threads=1 attacks::; }
 
-# A program that only connects to a broker must not build the engine, and one that only embeds it must not build the network stack.
 part_features() {
-    check feature_excludes client 'weir-(storage|consensus|node|tables|text) '
-    check feature_excludes embedded '(hyper|http|tantivy) '
-}
-
-# Checks the `weir` crate with a single feature: `feature_excludes FEATURE CRATES_REGEX`.
-feature_excludes() {
-    local crates
-    cargo check --quiet --locked -p weir --no-default-features --features "$1"
-    crates=$(cargo tree --locked -p weir --no-default-features --features "$1" -e normal --prefix none)
-    if grep -E "^$2" <<<"$crates"; then
-        echo "test: feature $1 of the weir crate depends on the crates above" >&2
-        return 1
-    fi
+    local feature
+    for feature in client embedded; do
+        check cargo check --quiet --locked -p weir --no-default-features --features "$feature"
+    done
 }
 
 # Runs the code that macOS gets on Linux: the end-to-end tests without /proc and /sys, and the unit tests of what differs.

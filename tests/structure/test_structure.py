@@ -111,6 +111,13 @@ class StructureTest(unittest.TestCase):
     def test_the_client_needs_no_node(self) -> None:
         self.assertNotIn("weir-node", dependency_chains("weir-client"))
 
+    def test_each_feature_of_the_weir_crate_builds_only_its_half(self) -> None:
+        engine = {"weir-storage", "weir-consensus", "weir-node", "weir-tables", "weir-text"}
+        for feature, forbidden in (("client", engine), ("embedded", {"hyper", "http", "tantivy"})):
+            command = f"cargo tree --locked -p weir --no-default-features --features {feature} -e normal --prefix none"
+            tree = subprocess.check_output(command.split(), cwd=PROJECT, text=True)
+            self.assertEqual({line.split()[0] for line in tree.splitlines()} & forbidden, set(), feature)
+
     def test_folder_package_and_import_have_one_name(self) -> None:
         violations = []
         for name, directory in product_crates().items():
