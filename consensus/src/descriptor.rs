@@ -14,9 +14,10 @@ pub struct Descriptor {
     pub crc: u32,
 }
 
-const LEN: usize = 24;
-
 impl Descriptor {
+    /// The encoded size.
+    pub(crate) const LEN: usize = 24;
+
     /// Describes a batch whose offsets are already assigned.
     pub fn of(header: &BatchHeader) -> Self {
         Descriptor {
@@ -27,19 +28,24 @@ impl Descriptor {
         }
     }
 
-    /// Big-endian: base offset i64, last offset i64, size u32, CRC u32.
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(LEN);
+        let mut bytes = Vec::with_capacity(Self::LEN);
+        self.encode_into(&mut bytes);
+        bytes
+    }
+
+    /// Big-endian: base offset i64, last offset i64, size u32, CRC u32.
+    pub(crate) fn encode_into(&self, bytes: &mut Vec<u8>) {
+        bytes.reserve(Self::LEN);
         bytes.extend_from_slice(&self.base_offset.to_be_bytes());
         bytes.extend_from_slice(&self.last_offset.to_be_bytes());
         bytes.extend_from_slice(&self.size.to_be_bytes());
         bytes.extend_from_slice(&self.crc.to_be_bytes());
-        bytes
     }
 
     /// Returns `None` if `bytes` is not an encoded descriptor.
     pub fn decode(mut bytes: &[u8]) -> Option<Self> {
-        (bytes.len() == LEN).then(|| Descriptor {
+        (bytes.len() == Self::LEN).then(|| Descriptor {
             base_offset: bytes.get_i64(),
             last_offset: bytes.get_i64(),
             size: bytes.get_u32(),

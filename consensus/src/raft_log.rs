@@ -7,6 +7,7 @@
 mod raft_storage;
 mod read_entries;
 
+pub(crate) use raft_storage::MAX_APPEND_BYTES;
 pub use read_entries::{CatchUp, CaughtUp};
 
 use std::cell::{Cell, RefCell};

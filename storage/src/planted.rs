@@ -198,7 +198,7 @@ pub enum Bug {
     RingReplayIgnoresLogEnd,
     /// A log is set aside without the batches that only the write-ahead ring has.
     RingSkippedForStray,
-    /// A start after a power cut, or from a volume snapshot, goes on without a write-ahead ring that is missing or corrupt.
+    /// A start after a crash, or from a volume snapshot, goes on without a write-ahead ring that is missing or corrupt.
     RingLossIgnored,
     /// The write-ahead ring is written in plain text on an encrypted disk.
     RingNotEncrypted,
@@ -282,8 +282,20 @@ pub enum Bug {
     RecoveryLeavesTransactionsOpen,
     /// Rebuilding producer state without a snapshot skips a segment that is unreadable or corrupt.
     ProducerReplaySkipsSegment,
-    /// A write-ahead ring of another size takes over while batches are durable only in the old one.
-    RingReplacedWhilePinned,
+    /// A flush syncs a segment without writing its tail first.
+    TailUnwrittenAtFlush,
+    /// A segment is sealed without writing its tail first.
+    TailUnwrittenAtRoll,
+    /// A batch with `acks=1` is acknowledged while it is only in the tail.
+    TailAckedByLeader,
+    /// After a switch to write caching, batches count that are only in the tail.
+    TailAckedWhenCaching,
+    /// A truncation leaves the removed batches in the tail.
+    TailSurvivesTruncation,
+    /// The tail of a closed log is written into a file that a reopened log has taken over.
+    TailWrittenAfterClose,
+    /// The write-ahead ring is freed although a tail could not be written.
+    RingFreedWithUnwrittenTail,
     /// A replica removes uploaded segments although the leader may be disabling tiering.
     RemoteHoldIgnored,
 }

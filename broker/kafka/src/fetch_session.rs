@@ -44,6 +44,12 @@ pub struct FetchKey {
     pub partition: i32,
 }
 
+impl FetchKey {
+    pub fn is_of_same_topic(&self, other: &FetchKey) -> bool {
+        self.topic_id == other.topic_id && self.topic == other.topic
+    }
+}
+
 /// The fetch parameters for one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionRequest {

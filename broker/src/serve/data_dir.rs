@@ -163,18 +163,13 @@ pub(super) fn open_node(
     }
     if syncs {
         const RING_SIZE_SETTING: &str = "weir.log.ring.bytes";
-        node.use_rings(node::RingSettings::on_demand(
-            config.settings().long(RING_SIZE_SETTING).unsigned_abs(),
-        ));
-        if config
-            .settings()
-            .set_at_start()
-            .all(|(name, ..)| name != RING_SIZE_SETTING)
-        {
-            // Recovery reads each ring in full and keeps the unsynced part in memory, so this limit bounds recovery
-            // time and memory.
-            node.set_ring_growth_limit((storage::memory::total().unwrap_or(0) / 16).min(1 << 30) as u64);
+        let mut bytes = config.settings().long(RING_SIZE_SETTING).unsigned_abs();
+        if config.settings().set_at_start().all(|(name, ..)| name != RING_SIZE_SETTING) {
+            // Recovery keeps the unsynced part of all rings in memory.
+            let share = storage::memory::total().unwrap_or(0) / 16 / node.log_dirs().len();
+            bytes = (share as u64).clamp(bytes / 4, bytes);
         }
+        node.use_rings(node::RingSettings::on_demand(bytes));
     }
     Ok(node)
 }

@@ -7,7 +7,7 @@ use super::RaftLog;
 use crate::descriptor::Descriptor;
 
 /// Maximum batch bytes per message. A single larger batch is still sent.
-const MAX_APPEND_BYTES: u64 = 1 << 20;
+pub(crate) const MAX_APPEND_BYTES: u64 = 1 << 20;
 
 /// Keeps the entries that fit in one message, and at least one. Raft's own limit counts only descriptor bytes.
 fn truncate_to_message_limit(entries: &mut Vec<Entry>) {

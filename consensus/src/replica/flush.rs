@@ -134,6 +134,9 @@ impl Replica {
 
 impl Core {
     pub(super) fn needs_flush(&self) -> bool {
+        if self.is_tail_refused && self.node.store().log.has_tail() {
+            return self.needs_journal_sync();
+        }
         (self.node.store().log.is_dirty() && !self.is_all_in_ring()) || self.waits_for_sync()
     }
 
@@ -164,13 +167,21 @@ impl Core {
 
     fn take_flush(&mut self, checkpoint: bool) -> Option<ReplicaFlush> {
         let log = self.raft_log().log.take_flush(checkpoint);
-        if log.is_none() && !self.waits_for_sync() {
+        self.is_tail_refused = log.is_none() && self.node.store().log.has_tail();
+        let needs_sync = match self.is_tail_refused {
+            true => self.needs_journal_sync(),
+            false => log.is_some() || self.waits_for_sync(),
+        };
+        if !needs_sync {
             return None;
         }
         self.cache.dirty_ticks = 0;
         let id = self.next_flush_id;
         self.next_flush_id += 1;
-        let (written, end) = (self.written_index, self.node.store().log.end());
+        let (written, end) = match self.is_tail_refused {
+            true => self.synced,
+            false => (self.written_index, self.node.store().log.end()),
+        };
         self.flushes.push_back(FlushInFlight {
             number: id,
             written,

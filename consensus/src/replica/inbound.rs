@@ -11,7 +11,7 @@ use super::log_start::is_start_entry;
 use super::membership;
 use super::read_index::{is_read_index, read_context_from_wire};
 use super::remote_state::decode_remote_pointer;
-use super::{Core, Replica};
+use super::{Core, Durability, Replica};
 use crate::descriptor::Descriptor;
 use crate::error::ReplicaError;
 
@@ -60,8 +60,14 @@ impl QueuedBatch {
 impl Replica {
     /// Handles a peer's message received at `now_ms`. Messages from one peer must arrive in order.
     pub fn step(&mut self, mut peer: PeerMessage, now_ms: i64) -> Result<(), ReplicaError> {
-        self.with_core(|core| {
-            if !core.admit_message(&peer) {
+        let is_plain_ack = self.core().is_some_and(|core| {
+            let message = &peer.message;
+            message.msg_type == MessageType::MsgAppendResponse
+                && (message.term, message.reject) == (core.node.raft.term, false)
+                && message.context.is_empty()
+        });
+        let step = |core: &mut Core| {
+            if !core.admit_message(&peer.message, peer.batches) {
                 return Ok(());
             }
             core.check_divergence(&peer.message)?;
@@ -81,7 +87,27 @@ impl Replica {
             core.drive_raft()?;
             core.incoming.clear();
             Ok(())
-        })
+        };
+        match is_plain_ack {
+            true => self.with_core_between_flushes(step),
+            false => self.with_core(step),
+        }
+    }
+
+    /// Whether [`Replica::step`] would only copy this message's batches to the log's tail, and so cannot wait for the disk.
+    pub fn appends_in_memory(&self, peer: &PeerMessage, now_ms: i64) -> bool {
+        let (Some(core), message) = (self.core(), &peer.message) else {
+            return false;
+        };
+        let (raft, memory) = (&core.node.raft, &core.tail_memory);
+        let headers = peer.batches.iter().filter_map(|bytes| BatchHeader::parse(bytes).ok());
+        // Other threads take memory meanwhile, so leave a margin.
+        memory.room() > memory.limit() / 4
+            && core.durability == Durability::Synced
+            && (raft.state, raft.term, raft.raft_log.last_index()) == (StateRole::Follower, message.term, message.index)
+            && core.queued.is_empty()
+            && message.entries.len() == peer.batches.len()
+            && core.node.store().log.tail_takes(headers, now_ms)
     }
 
     /// Steps down without choosing a successor. Needs no disk I/O.
@@ -137,8 +163,7 @@ impl Core {
 
     /// Validates a message and stores its batches. Returns `false` if it must be dropped. No peer input reaches the log
     /// or Raft's assertions unchecked.
-    fn admit_message(&mut self, peer: &PeerMessage) -> bool {
-        let message = &peer.message;
+    fn admit_message(&mut self, message: &Message, batches: Vec<Bytes>) -> bool {
         let own = self.node.raft.id;
         if message.to != own {
             tracing::debug!(group = %self.group, to = message.to, own, "dropping a message addressed to a former member on this node");
@@ -164,7 +189,7 @@ impl Core {
             return false;
         }
         self.incoming.clear();
-        let mut batches = peer.batches.iter();
+        let mut batches = batches.into_iter();
         for (entry, index) in message.entries.iter().zip(message.index + 1..) {
             let is_valid = entry.index == index && (1..=message.term).contains(&entry.term);
             let is_valid = is_valid && (is_batch(entry) || is_journal_entry(entry));
@@ -178,20 +203,20 @@ impl Core {
             let (Some(descriptor), Some(bytes)) = (Descriptor::decode(&entry.data), batches.next()) else {
                 return false;
             };
-            if !matches_descriptor(&descriptor, entry.term, bytes) {
+            if !matches_descriptor(&descriptor, entry.term, &bytes) {
                 tracing::warn!(group = %self.group, index, from = message.from, "a peer sent a batch that does not match its entry");
                 return false;
             }
-            self.incoming.insert(index, bytes.clone());
+            self.incoming.push_back((index, bytes));
         }
         true
     }
 
     /// Queues a batch from the leader, to be written as soon as the journal is synced.
     pub(super) fn queue_replicated_batch(&mut self, entry: Entry) -> Result<(), ReplicaError> {
-        let bytes = self.incoming.remove(&entry.index);
-        let bytes =
-            bytes.ok_or_else(|| ReplicaError::Panicked(format!("entry {} arrived without its batch", entry.index)))?;
+        let found = std::iter::from_fn(|| self.incoming.pop_front()).find(|(index, _)| *index == entry.index);
+        let (_, bytes) =
+            found.ok_or_else(|| ReplicaError::Panicked(format!("entry {} arrived without its batch", entry.index)))?;
         let header = BatchHeader::parse(&bytes).map_err(|error| ReplicaError::Panicked(error.to_string()))?;
         self.queued_bytes += bytes.len();
         let queued = QueuedBatch {
@@ -216,33 +241,27 @@ impl Core {
         }
         let mut wrote_any = false;
         while !self.queued.is_empty() && self.is_journal_synced(self.barrier) {
-            let Some(queued) = self.queued.front() else { break };
+            let Some(queued) = self.queued.pop_front() else { break };
             let (header, index) = (queued.header, queued.entry);
-            let before = self.node.store().log.end().segment_base;
-            let log = &mut self.node.mut_store().log;
-            if log.end().offset != header.base_offset {
-                let end = log.end().offset;
-                let base = header.base_offset;
+            let (base, end) = (header.base_offset, self.node.store().log.end().offset);
+            if base != end {
                 return Err(ReplicaError::Panicked(format!(
                     "received a batch for offset {base}, but the log ends at {end}"
                 )));
             }
-            let appended = match log.append(&header, &queued.bytes, header.leader_epoch, queued.received_ms) {
+            let entry = (index, header.leader_epoch as u64);
+            let appended = match self.write_batch((&header, &queued.bytes), entry, false, queued.received_ms) {
                 Ok(appended) => appended,
-                Err(error @ (LogError::Full { .. } | LogError::Io { .. })) if !log.is_poisoned() => {
+                Err(error @ (LogError::Full { .. } | LogError::Io { .. })) if !self.node.store().log.is_poisoned() => {
                     tracing::debug!(group = %self.group, %error, "a batch is waiting for the disk");
                     self.write_failed = true;
-                    self.anchor_if_rolled(before, index - 1);
+                    self.queued.push_front(queued);
                     break;
                 }
                 Err(error) => return Err(error.into()),
             };
             self.queued_bytes -= queued.bytes.len();
-            self.queued.pop_front();
             self.write_failed = false;
-            if appended.rolled {
-                self.add_anchor(appended.start.segment_base, index - 1);
-            }
             self.on_batch_written(index, appended.end);
             wrote_any = true;
         }

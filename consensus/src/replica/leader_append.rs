@@ -1,16 +1,37 @@
-//! The leader's append: write first, then propose.
+//! The leader's append: write first, then propose all batches of a round at once.
+//!
+//! Invariant: nothing changes Raft's term, role or last index while a written batch is not proposed, so the proposal cannot fail.
 
+use bytes::Bytes;
 use raft::StateRole;
+use raft::eraftpb::{Entry, Message, MessageType};
 use storage::journal::JournalPosition;
 use storage::log::{Appended, Log, LogError};
 use storage::planted::Bug;
 use storage::producer_state::{SequenceCheck, SequenceError};
-use storage::record_batch::{Admission, Admitted, BatchHeader};
+use storage::record_batch::{Admission, Admitted, BatchHeader, ProducedBatch};
 
 use super::{Core, Durability, Replica, State};
 use crate::batch_end::BatchEnd;
 use crate::descriptor::Descriptor;
 use crate::error::{AppendError, ReplicaError};
+use crate::raft_log::MAX_APPEND_BYTES;
+
+/// The leader's batches that are written, and not yet known to Raft.
+#[derive(Default)]
+pub(super) struct Unproposed {
+    /// Their encoded descriptors.
+    descriptors: Vec<u8>,
+    batch_bytes: u64,
+    /// The term and index that the first one must get.
+    first: (u64, u64),
+}
+
+impl Unproposed {
+    fn len(&self) -> usize {
+        self.descriptors.len() / Descriptor::LEN
+    }
+}
 
 /// The outcome of a successful append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,16 +69,14 @@ impl Append {
 impl Replica {
     /// Appends one validated batch as the leader. An error leaves the log unchanged.
     pub fn append(&mut self, header: &BatchHeader, bytes: &[u8], now_ms: i64) -> Result<Append, AppendError> {
-        self.append_admitted((header, bytes), Admitted::IfOpen, now_ms)
+        let appended = self.append_produced(&ProducedBatch::new(*header, Bytes::copy_from_slice(bytes)), now_ms)?;
+        self.with_core(|_| Ok(()))?;
+        Ok(appended)
     }
 
-    /// Like [`Replica::append`], for a batch that may begin or end a transaction.
-    pub fn append_admitted(
-        &mut self,
-        (header, bytes): (&BatchHeader, &[u8]),
-        admitted: Admitted,
-        now_ms: i64,
-    ) -> Result<Append, AppendError> {
+    /// Like [`Replica::append`], but leaves the proposal to the next flush or tick, unless the batch can commit without a flush.
+    pub fn append_produced(&mut self, batch: &ProducedBatch, now_ms: i64) -> Result<Append, AppendError> {
+        let (header, bytes, admitted) = (&batch.header, &batch.bytes[..], batch.admitted);
         if let State::Up(core) = &mut self.state {
             core.check_writable()?;
             if let Admitted::Copied { leader_epoch } = admitted {
@@ -67,15 +86,15 @@ impl Replica {
             }
         }
         // The inner error goes to the caller. Only the outer error takes the replica out of service.
-        self.run_or_take_offline(|core| match core.write_and_propose(header, bytes, now_ms) {
+        self.run_or_take_offline(|core| match core.write_as_leader(batch, now_ms) {
             Ok(appended) => {
                 assert!(
                     !matches!(admitted, Admitted::Copied { .. }) || appended.header.base_offset == header.base_offset,
                     "a mirrored batch did not keep its source offset {}",
                     header.base_offset
                 );
-                if !core.is_sole_member() || core.durability == Durability::Written {
-                    core.drive_raft()?;
+                if core.durability == Durability::Written {
+                    core.propose_written()?;
                 }
                 Ok(Ok(Append::Written(appended)))
             }
@@ -122,7 +141,7 @@ impl Core {
     pub(super) fn check_writable(&mut self) -> Result<(), AppendError> {
         let is_synced = self.is_journal_synced(self.barrier);
         let raft = &self.node.raft;
-        if raft.state != StateRole::Leader || raft.lead_transferee.is_some() {
+        if raft.state != StateRole::Leader || raft.lead_transferee.is_some() || raft.prs().get(raft.id).is_none() {
             return Err(AppendError::NotLeader);
         }
         if !is_synced || !raft.commit_to_current_term() {
@@ -208,26 +227,76 @@ impl Core {
     }
 
     /// Writes before proposing, because a write can be rolled back and a proposal cannot.
-    fn write_and_propose(&mut self, header: &BatchHeader, bytes: &[u8], now_ms: i64) -> Result<Appended, AppendError> {
+    fn write_as_leader(&mut self, batch: &ProducedBatch, now_ms: i64) -> Result<Appended, AppendError> {
+        // Raft sends one proposal in one message.
+        if self.unproposed.batch_bytes + batch.bytes.len() as u64 > MAX_APPEND_BYTES {
+            self.propose_written()?;
+        }
         let term = self.node.raft.term;
-        let index = self.node.raft.raft_log.last_index() + 1;
-        let before = self.node.store().log.end().segment_base;
-        let appended = self.raft_log().log.append(header, bytes, term as i32, now_ms);
+        let index = self.node.raft.raft_log.last_index() + 1 + self.unproposed.len() as u64;
+        let is_write_through = batch.is_write_through && !Bug::TailAckedByLeader.is_planted();
+        let appended = self.write_batch((&batch.header, &batch.bytes), (index, term), is_write_through, now_ms)?;
+        if self.unproposed.len() == 0 {
+            self.unproposed.first = (term, index);
+        }
+        Descriptor::of(&appended.header).encode_into(&mut self.unproposed.descriptors);
+        self.unproposed.batch_bytes += batch.bytes.len() as u64;
+        self.proposed.push_back((index, appended.end));
+        self.uncommitted_bytes += batch.bytes.len() as u64;
+        Ok(appended)
+    }
+
+    /// Appends the batch of this Raft entry to the log, and anchors a new segment.
+    pub(super) fn write_batch(
+        &mut self,
+        (header, bytes): (&BatchHeader, &[u8]),
+        (index, term): (u64, u64),
+        is_write_through: bool,
+        now_ms: i64,
+    ) -> Result<Appended, LogError> {
+        let log = &mut self.node.mut_store().log;
+        let before = log.end().segment_base;
+        let appended = match is_write_through || self.durability == Durability::Written {
+            true => log.append(header, bytes, term as i32, now_ms),
+            false => log.append_buffered((header, bytes), term as i32, now_ms, &self.tail_memory),
+        };
         let appended = appended.inspect_err(|_| self.anchor_if_rolled(before, index - 1))?;
         if appended.rolled {
             self.add_anchor(appended.start.segment_base, index - 1);
         }
-        let descriptor = Descriptor::of(&appended.header).encode();
-        if let Err(error) = self.node.propose(Vec::new(), descriptor) {
-            tracing::debug!(group = %self.group, %error, "Raft rejected a proposal");
-            self.raft_log()
-                .log
-                .truncate_to(appended.start)
-                .map_err(ReplicaError::from)?;
-            return Err(AppendError::NotLeader);
-        }
-        self.proposed.push_back((index, appended.end));
-        self.uncommitted_bytes += bytes.len() as u64;
+        self.is_tail_refused = false;
         Ok(appended)
+    }
+
+    /// Proposes the batches that were written since the last call, if any.
+    pub(super) fn propose_written(&mut self) -> Result<(), ReplicaError> {
+        if self.unproposed.len() == 0 {
+            return Ok(());
+        }
+        let Unproposed { descriptors, first, .. } = std::mem::take(&mut self.unproposed);
+        let raft = &mut self.node.raft;
+        assert!(
+            raft.state == StateRole::Leader && first == (raft.term, raft.raft_log.last_index() + 1),
+            "Raft has moved on since the batches from term and index {first:?} on were written"
+        );
+        let mut descriptors = Bytes::from(descriptors);
+        let entries = (0..descriptors.len() / Descriptor::LEN).map(|_| Entry {
+            data: descriptors.split_to(Descriptor::LEN),
+            ..Entry::default()
+        });
+        let proposal = Message {
+            msg_type: MessageType::MsgPropose,
+            from: raft.id,
+            entries: entries.collect(),
+            ..Message::default()
+        };
+        raft.step(proposal)
+            .map_err(|error| ReplicaError::Panicked(format!("Raft refused written batches: {error}")))?;
+        self.drive_raft()
+    }
+
+    /// Whether persisting or committing entries leaves Raft's term, role and last index as they are.
+    pub(super) fn may_delay_proposal(&self) -> bool {
+        !self.node.raft.has_pending_conf() && self.node.store().conf_state.voters_outgoing.is_empty()
     }
 }

@@ -2,9 +2,8 @@
 //!
 //! The owner calls [`Replica::append`] (a produce on the leader), [`Replica::step`] (a peer's message) and
 //! [`Replica::tick`]. It takes a [`ReplicaFlush`], syncs it outside any lock, and reports the result to
-//! [`Replica::flushed`]. Every call advances the high watermark as far as Raft's commit index allows. If the group has
-//! one member and batches must be synced to commit, appends defer Raft's processing to the next non-append call, so one
-//! Ready covers a whole flush.
+//! [`Replica::flushed`]. Every call advances the high watermark as far as Raft's commit index allows. If batches must be
+//! synced to commit, their proposal waits for the flush, so one Ready and one message per follower cover a whole flush.
 //!
 //! Write ordering: a Ready is durable in the journal **and** the segments before its messages are sent or its entries
 //! count as persisted ([`Durability::Written`] skips the segment sync). A batch is written only after all of its
@@ -37,7 +36,7 @@ mod write_caching;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -46,7 +45,7 @@ use bytes::Bytes;
 use raft::eraftpb::{ConfState, Message};
 use raft::{Config, RawNode, StateRole};
 use storage::journal::{GroupId, GroupState, Journal, JournalPosition, Record};
-use storage::log::{Corruption, Log, LogPosition, LogReader, Recovered, StopKind};
+use storage::log::{Corruption, Log, LogPosition, LogReader, Recovered, StopKind, TailMemory};
 
 pub use compaction::Readiness;
 pub use flush::ReplicaFlush;
@@ -70,6 +69,7 @@ use election_timeout::ElectionTimeout;
 use fast_election::FastElection;
 use flush::FlushInFlight;
 use idle::IdleState;
+use leader_append::Unproposed;
 use log_start::LogStart;
 use membership::decode_membership;
 use read_index::ReadIndexRounds;
@@ -156,6 +156,10 @@ pub(crate) struct Core {
     journal_synced: JournalPosition,
     /// Index and end position of the leader's batches that are written but not yet in a Ready.
     proposed: VecDeque<(u64, LogPosition)>,
+    unproposed: Unproposed,
+    tail_memory: Arc<TailMemory>,
+    /// The last flush could not write the log's tail, so only a retry of that write makes another flush worthwhile.
+    is_tail_refused: bool,
     /// A follower's batches that cannot be written until the journal is synced up to `barrier`.
     queued: VecDeque<inbound::QueuedBatch>,
     queued_bytes: usize,
@@ -163,8 +167,8 @@ pub(crate) struct Core {
     write_failed: bool,
     /// Set by a tick, to retry the failed write.
     retry_due: bool,
-    /// Batches that came with the message being stepped, by index.
-    incoming: BTreeMap<u64, Bytes>,
+    /// Batches that came with the message being stepped, each with its index, in order.
+    incoming: VecDeque<(u64, Bytes)>,
     outbound: Vec<Message>,
     /// Messages that depend only on the hard state (term and vote). They are sent after it is synced.
     awaiting_hard_state: Vec<Message>,
@@ -340,11 +344,14 @@ impl Replica {
             barrier,
             journal_synced: JournalPosition::default(),
             proposed: VecDeque::new(),
+            unproposed: Unproposed::default(),
+            tail_memory: Arc::default(),
+            is_tail_refused: false,
             queued: VecDeque::new(),
             queued_bytes: 0,
             write_failed: false,
             retry_due: false,
-            incoming: BTreeMap::new(),
+            incoming: VecDeque::new(),
             outbound: Vec::new(),
             awaiting_hard_state: Vec::new(),
             hard_state_position: barrier,
@@ -477,6 +484,13 @@ impl Replica {
         })
     }
 
+    /// Lets batches go to the log's tail while `memory` has room.
+    pub fn set_tail_memory(&mut self, memory: Arc<TailMemory>) {
+        if let State::Up(core) = &mut self.state {
+            core.tail_memory = memory;
+        }
+    }
+
     /// Sets whether a new commit index is broadcast immediately. Sending it with the next append or heartbeat halves
     /// the messages.
     pub fn set_broadcasts_commits(&mut self, at_once: bool) {
@@ -552,11 +566,23 @@ impl Replica {
         })
     }
 
-    /// Processes the Raft work that earlier appends deferred, then runs `step`.
+    /// Proposes the batches that are only written, then runs `step`.
     fn with_core<T>(&mut self, step: impl FnOnce(&mut Core) -> Result<T, ReplicaError>) -> Result<T, ReplicaError> {
         self.run_or_take_offline(|core| {
-            if !core.proposed.is_empty() {
-                core.drive_raft()?;
+            core.propose_written()?;
+            step(core)
+        })
+    }
+
+    /// Like [`Replica::with_core`], for a `step` that only persists or commits entries. The next flush then still proposes a whole
+    /// round of batches at once.
+    fn with_core_between_flushes<T>(
+        &mut self,
+        step: impl FnOnce(&mut Core) -> Result<T, ReplicaError>,
+    ) -> Result<T, ReplicaError> {
+        self.run_or_take_offline(|core| {
+            if !core.may_delay_proposal() || storage::knob("EARLY", 0) == 1 {
+                core.propose_written()?;
             }
             step(core)
         })

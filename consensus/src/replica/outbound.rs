@@ -30,8 +30,8 @@ const MIN_SENDFILE_BYTES: usize = 32 << 10;
 pub struct Outbound {
     message: Message,
     reader: Arc<LogReader>,
-    /// The file range of each entry's batch, if known.
-    slices: Vec<Option<Slice>>,
+    /// The range of all batches, if they are known to be contiguous in one file.
+    slice: Option<Slice>,
     /// The total size of the batches.
     bytes: usize,
     /// The follower is in Raft's `Replicate` state: it has accepted the previous appends.
@@ -73,7 +73,17 @@ impl Outbound {
         for entry in next.message.take_entries() {
             self.message.entries.push(entry);
         }
-        self.slices.append(&mut next.slices);
+        self.slice = match (self.slice.take(), next.slice) {
+            (first, _) if next.bytes == 0 => first,
+            (_, next) if self.bytes == 0 => next,
+            (Some(first), Some(next))
+                if Arc::ptr_eq(&first.file, &next.file) && first.position + first.len == next.position =>
+            {
+                let len = first.len + next.len;
+                Some(Slice { len, ..first })
+            }
+            _ => None,
+        };
         self.bytes += next.bytes;
         self.is_replicating &= next.is_replicating;
         self.is_fresh &= next.is_fresh;
@@ -87,11 +97,13 @@ impl Outbound {
         if !self.is_replicating || self.bytes < MIN_SENDFILE_BYTES {
             return None;
         }
-        let whole = self.contiguous_slice()?;
+        let whole = self.slice.clone();
+        let whole = whole.filter(|it| it.position + it.len <= it.file.buffered_from())?;
         let entry = self.message.entries.iter().rfind(|entry| is_batch(entry))?;
         let header = Slice {
+            file: whole.file.clone(),
+            position: whole.position + whole.len - u64::from(Descriptor::decode(&entry.data)?.size),
             len: HEADER_LEN as u64,
-            ..self.slices.last()?.clone()?
         };
         matching_header(entry, &header.read().ok()?)?;
         let (message, batches) = (self.message.clone(), Vec::new());
@@ -111,7 +123,7 @@ impl Outbound {
     /// Appends the just-written batches to `out` with one read. As with [`Self::unread`], the follower verifies the
     /// checksums. If this returns `false`, discard the appended bytes and use [`Self::read`].
     pub fn copy_fresh(&self, out: &mut BytesMut) -> bool {
-        let Some(whole) = self.contiguous_slice() else {
+        let Some(whole) = &self.slice else {
             return false;
         };
         let start = out.len();
@@ -124,29 +136,17 @@ impl Outbound {
         batch_entries.try_fold(start, skip_batch).is_some()
     }
 
-    /// The range of all batches, if they are known to be contiguous in one file.
-    fn contiguous_slice(&self) -> Option<Slice> {
-        let (first, others) = self.slices.split_first()?;
-        others.iter().try_fold(first.clone()?, |mut whole, next| {
-            let next = next.as_ref()?;
-            let follows = Arc::ptr_eq(&whole.file, &next.file) && whole.position + whole.len == next.position;
-            whole.len += next.len;
-            follows.then_some(whole)
-        })
-    }
-
     /// Reads and verifies the batches. Returns `None` if a batch is unreadable or was truncated meanwhile; the message
     /// is then dropped and Raft retries.
     pub fn read(self) -> Option<PeerMessage> {
-        let mut whole = self.contiguous_slice().and_then(|all| all.read().ok()).map(Bytes::from);
-        let mut batches = Vec::with_capacity(self.slices.len());
+        let mut whole = self.slice.and_then(|all| all.read().ok()).map(Bytes::from);
+        let mut batches = Vec::with_capacity(self.message.entries.len());
         let batch_entries = self.message.entries.iter().filter(|entry| is_batch(entry));
-        for (entry, slice) in batch_entries.zip(self.slices) {
+        for entry in batch_entries {
             let descriptor = Descriptor::decode(&entry.data)?;
-            let find = || self.reader.read_for_replica(descriptor.base_offset).ok().flatten();
             let bytes = match &mut whole {
                 Some(whole) => whole.split_to(descriptor.size as usize),
-                None => slice.or_else(find)?.read().ok()?.into(),
+                None => self.reader.read_for_replica(descriptor.base_offset).ok()??.read().ok()?.into(),
             };
             if !matches_descriptor(&descriptor, entry.term, &bytes) {
                 // Report corruption unless the batch was truncated or compacted. A leader with a corrupt log would
@@ -212,7 +212,7 @@ impl Replica {
 
     /// The messages for the peers. Read and send them in this order.
     pub fn take_outbound(&mut self) -> Vec<Outbound> {
-        self.with_core(|core| {
+        self.run_or_take_offline(|core| {
             let mut messages = std::mem::take(&mut core.outbound);
             drop_superseded_acks(&mut messages);
             Ok(messages
@@ -257,30 +257,28 @@ impl Core {
             .filter_map(|entry| Descriptor::decode(&entry.data));
         let bytes = descriptors.map(|descriptor| descriptor.size as usize).sum();
         let is_replicating = progress.is_some_and(|it| it.state == ProgressState::Replicate);
-        let slices = batch_entries.map(|entry| self.batch_slice(entry)).collect();
+        let ends = batch_entries.clone().next().zip(batch_entries.clone().next_back());
+        let slice = ends.and_then(|(first, last)| self.slice_of(first, last, bytes as u64));
         let reader = self.node.store().log.reader().clone();
         Outbound {
             is_fresh: is_replicating && message.index >= self.node.raft.raft_log.committed,
             message,
             reader,
-            slices,
+            slice,
             bytes,
             is_replicating,
         }
     }
 
-    /// The file range of an entry's batch, if the entry is cached.
-    fn batch_slice(&self, entry: &Entry) -> Option<Slice> {
+    /// The file range of the batches from `first` to `last`, if these entries are cached and in one segment.
+    fn slice_of(&self, first: &Entry, last: &Entry, len: u64) -> Option<Slice> {
         let raft_log = self.node.store();
-        let end = raft_log.cached_entry(entry.index)?.end;
+        let (first, end) = (raft_log.cached_entry(first.index)?.end, raft_log.cached_entry(last.index)?.end);
+        let position = end.position.checked_sub(len).filter(|_| first.segment_base == end.segment_base)?;
         let segments = raft_log.log.reader().segments();
         let found = segments.binary_search_by_key(&end.segment_base, |segment| segment.base_offset());
-        let len = u64::from(Descriptor::decode(&entry.data)?.size);
-        Some(Slice {
-            file: segments[found.ok()?].file().clone(),
-            position: end.position.checked_sub(len)?,
-            len,
-        })
+        let file = segments[found.ok()?].file().clone();
+        Some(Slice { file, position, len })
     }
 }
 

@@ -284,6 +284,7 @@ impl Core {
         self.unpersisted.shrink_to_fit();
         self.proposed.shrink_to_fit();
         self.queued.shrink_to_fit();
+        self.incoming.shrink_to_fit();
         self.outbound.shrink_to_fit();
         self.awaiting_hard_state.shrink_to_fit();
     }

@@ -32,10 +32,11 @@ impl Replica {
     /// Reports that the batches are durable in the ring. The caller must keep them there until a segment flush taken
     /// later succeeds.
     pub fn ring_flushed(&mut self, flush: &RingFlush) -> Result<(), ReplicaError> {
-        self.drive_after(|core| {
+        self.with_core_between_flushes(|core| {
             if flush.truncations == core.truncations && flush.last_index > core.durable.0 {
                 core.durable = (flush.last_index, flush.end);
             }
+            core.drive_raft()
         })
     }
 

@@ -110,6 +110,7 @@ impl Core {
     /// Whether batches are currently acknowledged without a sync.
     pub(super) fn is_caching(&self) -> bool {
         self.may_cache_writes()
+            && (!self.node.store().log.has_tail() || Bug::TailAckedWhenCaching.is_planted())
             && (self.is_sole_member() || (self.cache.journaled.is_on && self.journal_synced >= self.cache.journaled_at))
     }
 

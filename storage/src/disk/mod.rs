@@ -142,6 +142,10 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     fn start_writeback(&self, _end: u64) {}
     /// Exempts the file's descriptor from eviction. For files that are written throughout the life of the process.
     fn keep_open(&self) {}
+    /// The position from which the bytes are only in this process's memory, where [`DiskFile::descriptor`] does not reach them.
+    fn buffered_from(&self) -> u64 {
+        u64::MAX
+    }
     /// Whether reading these bytes needs no device I/O.
     fn is_resident(&self, position: u64, len: usize) -> io::Result<bool>;
     /// The descriptor for `sendfile`. `None` for simulated and encrypted files.

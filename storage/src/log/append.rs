@@ -6,8 +6,9 @@ use super::error::{LogError, io_error};
 use super::files::{INDEX, LOG};
 use super::reader::LogPosition;
 use super::segment::{LiveIndex, Segment};
-use super::{ActiveSegment, FailedWrite, Log};
+use super::{ActiveSegment, FailedWrite, Log, TailMemory};
 use crate::disk::{is_out_of_descriptors, write_all_at};
+use crate::planted::Bug;
 use crate::record_batch::{BatchHeader, Marker, PREFIX_LEN, prefix};
 
 /// Indexes and producer state are checkpointed after this many bytes or batches, which bounds the replay per partition
@@ -46,6 +47,25 @@ impl Log {
         appended
     }
 
+    /// Like [`Log::append`], but only to memory if the [tail takes](Log::tail_takes) the batch and `memory` has room. A killed
+    /// process loses such a batch, unless it was flushed or the write-ahead ring has it.
+    pub fn append_buffered(
+        &mut self,
+        (header, bytes): (&BatchHeader, &[u8]),
+        leader_epoch: i32,
+        now_ms: i64,
+        memory: &Arc<TailMemory>,
+    ) -> Result<Appended, LogError> {
+        if memory.room() == 0 || !self.tail_takes([*header], now_ms) {
+            return self.append(header, bytes, leader_epoch, now_ms);
+        }
+        self.check_poison()?;
+        self.append_with(header, bytes, leader_epoch, now_ms, |log, parts, position| {
+            log.active.segment.tail().append_to_tail(parts, position, memory);
+            Ok(())
+        })
+    }
+
     /// From now on, rolls a new segment before each batch for which `starts_segment` returns true.
     pub fn roll_before(&mut self, starts_segment: fn(&[u8]) -> bool) {
         self.starts_segment = Some(starts_segment);
@@ -60,11 +80,30 @@ impl Log {
     ) -> Result<Appended, LogError> {
         self.check_poison()?;
         self.roll_back_failed_write()?;
-        debug_assert_eq!(header.size(), bytes.len());
         if self.starts_segment.is_some_and(|starts| starts(bytes)) {
             self.roll(now_ms)?;
         }
         self.roll_if_due(header, now_ms)?;
+        self.write_tail()?;
+        self.append_with(header, bytes, leader_epoch, now_ms, |log, parts, position| {
+            let segment = log.active.segment.clone();
+            write_all_at(&**segment.tail().stored(), &parts, position).map_err(|error| {
+                log.handle_failed_write(&segment, &error);
+                log.files.error("write", segment.base_offset())(error)
+            })
+        })
+    }
+
+    /// Stamps a batch, has `store` put it at a position of the active segment, and advances the log end.
+    fn append_with(
+        &mut self,
+        header: &BatchHeader,
+        bytes: &[u8],
+        leader_epoch: i32,
+        now_ms: i64,
+        store: impl FnOnce(&mut Log, [&[u8]; 2], u64) -> Result<(), LogError>,
+    ) -> Result<Appended, LogError> {
+        debug_assert_eq!(header.size(), bytes.len());
         let start = self.reader.end();
         let header = BatchHeader {
             base_offset: start.offset,
@@ -78,11 +117,8 @@ impl Log {
             header.next_offset()
         );
         let stamp = prefix(start.offset, header.batch_length, leader_epoch);
+        store(self, [&stamp, &bytes[PREFIX_LEN..]], start.position)?;
         let segment = self.active.segment.clone();
-        if let Err(error) = write_all_at(&**segment.file(), &[&stamp, &bytes[PREFIX_LEN..]], start.position) {
-            self.handle_failed_write(&segment, &error);
-            return Err(self.files.error("write", segment.base_offset())(error));
-        }
         let end = segment.position_at(header.next_offset(), start.position + bytes.len() as u64);
         let marker = Marker::read(&header, bytes);
         self.track_batch(&segment, (&header, marker), start.position, now_ms);
@@ -128,7 +164,7 @@ impl Log {
     /// Adds `bytes` of batches to the next flush. Zero means that the segment was truncated.
     pub(super) fn mark_dirty(&mut self, segment: &Segment, bytes: u64) {
         if !self.dirty.active {
-            self.dirty.files.push(segment.file().clone());
+            self.dirty.files.push(segment.tail().stored().clone());
             self.dirty.active = true;
         }
         self.dirty.truncated |= bytes == 0;
@@ -168,20 +204,22 @@ impl Log {
     }
 
     pub(super) fn roll_if_due(&mut self, next: &BatchHeader, now_ms: i64) -> Result<(), LogError> {
-        let size = self.active.segment.size();
-        if size == 0 {
-            return Ok(());
-        }
-        let end = self.reader.end().offset;
-        let last_offset = end + i64::from(next.last_offset_delta);
-        let due = size + next.size() as u64 > self.config.segment_bytes
-            || last_offset - self.active.segment.base_offset() > i64::from(i32::MAX)
-            || self.index_is_full()
-            || self.active_segment_age(next.max_timestamp, now_ms) > self.config.segment_ms;
-        match due {
+        // The clock may have been set back.
+        self.active.created_ms = self.active.created_ms.min(now_ms);
+        match self.active.segment.size() > 0 && self.is_roll_due(next, (0, 0), now_ms) {
             true => self.roll(now_ms),
             false => Ok(()),
         }
+    }
+
+    /// Whether `next` needs a new segment, if so many bytes and offsets are appended before it.
+    pub(super) fn is_roll_due(&self, next: &BatchHeader, (bytes, offsets): (u64, i64), now_ms: i64) -> bool {
+        let (segment, end) = (&self.active.segment, self.reader.end());
+        let last_offset = end.offset + offsets + i64::from(next.last_offset_delta);
+        segment.size() + bytes + next.size() as u64 > self.config.segment_bytes
+            || last_offset - segment.base_offset() > i64::from(i32::MAX)
+            || self.index_is_full(bytes.div_ceil(self.config.index_interval_bytes.max(1)))
+            || self.active_segment_age(next.max_timestamp, now_ms) > self.config.segment_ms
     }
 
     /// Rolls the active segment of a compacted log if its first batch is older than `max.compaction.lag.ms`. An append does that
@@ -203,18 +241,17 @@ impl Log {
         Ok(is_due)
     }
 
-    fn index_is_full(&self) -> bool {
+    /// Whether an index is full after `more` entries.
+    fn index_is_full(&self, more: u64) -> bool {
         let entries = self
             .active
             .segment
             .with_live_index(|index| index.offsets.len().max(index.times.len()));
-        entries.unwrap_or(0) as u64 >= self.config.segment_index_bytes / 12
+        entries.unwrap_or(0) as u64 + more >= self.config.segment_index_bytes / 12
     }
 
     /// Age of the active segment, as in Kafka: by record timestamps if present, otherwise by the wall clock.
-    fn active_segment_age(&mut self, timestamp: i64, now_ms: i64) -> i64 {
-        // The clock may have been set back since.
-        self.active.created_ms = self.active.created_ms.min(now_ms);
+    fn active_segment_age(&self, timestamp: i64, now_ms: i64) -> i64 {
         match self.active.first_timestamp {
             Some(first) if first >= 0 && timestamp >= 0 => timestamp - first,
             _ => now_ms - self.active.created_ms,
@@ -233,6 +270,9 @@ impl Log {
         let old = self.active.segment.clone();
         if old.size() == 0 {
             return Ok(());
+        }
+        if !Bug::TailUnwrittenAtRoll.is_planted() {
+            self.write_tail()?;
         }
         let end = self.reader.end();
         // Write the indexes first, because a sealed segment reads them from the files.

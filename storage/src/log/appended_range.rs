@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::Log;
 use super::flush_state::FlushState;
 use super::reader::LogPosition;
+use super::tail::SegmentFile;
 use crate::disk::{DiskFile, read_exact_at};
 
 /// An early writeback ends at a multiple of this size, which excludes the segment's last pages. The next append changes
@@ -15,7 +16,7 @@ const WRITEBACK_ALIGNMENT: u64 = 64 << 10;
 /// A range of whole batches in one segment. It remains usable after its log is dropped.
 #[derive(Debug, Clone)]
 pub struct AppendedRange {
-    file: Arc<dyn DiskFile>,
+    file: Arc<SegmentFile>,
     shared: Arc<FlushState>,
     position: u64,
     bytes: u64,
@@ -26,16 +27,25 @@ impl AppendedRange {
         self.bytes
     }
 
+    pub fn is_in_segment_of(&self, other: &AppendedRange) -> bool {
+        Arc::ptr_eq(&self.file, &other.file)
+    }
+
     /// Copies the batches into `out`, of length [`Self::bytes`]. After a concurrent truncation, this may fail or copy
     /// different batches.
     pub fn read(&self, out: &mut [u8]) -> io::Result<()> {
         read_exact_at(&*self.file, out, self.position)
     }
 
+    /// Moves the tail up to these batches to the file. They stay, because consumers and followers may not have read them yet. A
+    /// failure is left to the next append or flush.
+    pub fn write_earlier_batches(&self) {
+        _ = self.file.write_tail_below(self.position);
+    }
+
     /// Starts writing the segment to the device, up to these batches. See [`DiskFile::start_writeback`].
-    /// Leaves out the last `bytes`.
-    pub fn start_writeback(&self, bytes: u64) {
-        let end = (self.position + self.bytes).saturating_sub(bytes);
+    pub fn start_writeback(&self) {
+        let end = self.position;
         self.file.start_writeback(end - end % WRITEBACK_ALIGNMENT);
     }
 
@@ -46,7 +56,10 @@ impl AppendedRange {
         if self.shared.has_failed_sync() {
             return false;
         }
-        match self.file.sync_data() {
+        if let Err(error) = self.file.write_tail() {
+            return error.kind() == io::ErrorKind::NotFound;
+        }
+        match self.file.stored().sync_data() {
             Ok(()) => true,
             // The file was deleted.
             Err(error) if error.kind() == io::ErrorKind::NotFound => true,
@@ -73,7 +86,7 @@ impl Log {
         let is_plain = self.has_only_appends() && self.failed_write.is_none();
         let has_new = durable.segment_base == end.segment_base && durable.position < end.position;
         (is_plain && has_new).then(|| AppendedRange {
-            file: self.active.segment.file().clone(),
+            file: self.active.segment.tail().clone(),
             shared: self.shared.clone(),
             position: durable.position,
             bytes: end.position - durable.position,

@@ -213,8 +213,11 @@ impl Log {
     }
 
     /// Takes all unsynced changes, if any. Also checkpoints the indexes and producer state if one is due or
-    /// `checkpoint` is set, as at a clean shutdown.
+    /// `checkpoint` is set, as at a clean shutdown. Takes nothing if the tail cannot be written.
     pub fn take_flush(&mut self, checkpoint: bool) -> Option<LogFlush> {
+        if !Bug::TailUnwrittenAtFlush.is_planted() {
+            self.write_tail().ok()?;
+        }
         let _ = self.roll_back_failed_write(); // retried before the next write
         let mut checkpoint_files = Vec::new();
         let mut obsolete = Vec::new();

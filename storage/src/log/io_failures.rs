@@ -113,7 +113,7 @@ impl LogReader {
     }
 
     /// Records a write failure, or clears it with `None`, and logs the transition.
-    fn set_write_failure(&self, failure: Option<String>) {
+    pub(super) fn set_write_failure(&self, failure: Option<String>) {
         let dir = self.files.dir.display();
         let before = self.io_failures.write.load_full();
         match (&before, &failure) {
@@ -160,9 +160,11 @@ impl Log {
     }
 
     /// Probes whether the last failed append would now succeed, by writing an incomplete dummy batch of about its size
-    /// and truncating it. After a kill in between, recovery sees an ordinary torn write.
+    /// and truncating it. After a kill in between, recovery sees an ordinary torn write. Writes the tail first.
     pub fn retry_write(&mut self, now_ms: i64) {
-        if let Some(header) = self.failed_append.as_deref().copied() {
+        if self.write_tail().is_ok()
+            && let Some(header) = self.failed_append.as_deref().copied()
+        {
             let result = self.probe_write(&header, now_ms);
             self.record_append_result(&header, &result);
         }
@@ -223,6 +225,10 @@ impl DiskFile for ErrorTrackingFile {
 
     fn sync_data(&self) -> io::Result<()> {
         self.file.sync_data()
+    }
+
+    fn buffered_from(&self) -> u64 {
+        self.file.buffered_from()
     }
 
     fn is_resident(&self, position: u64, len: usize) -> io::Result<bool> {

@@ -5,6 +5,7 @@
 //! (the *synced mark*).
 //!
 //! Sync ordering:
+//! - the [`tail`] is written before the flush that covers it, and before its segment is sealed;
 //! - a new segment's file and directory entry are synced by the flush that covers its first batch;
 //! - a rolled segment's indexes join the next flush, so they are durable once the synced mark is in a later segment
 //!   (they are still validated before use, and can be rebuilt);
@@ -43,6 +44,7 @@ mod segment;
 mod segment_txn_index;
 mod sibling_dirs;
 mod snapshot_install;
+mod tail;
 mod truncate;
 mod unverified;
 pub mod verify;
@@ -79,6 +81,7 @@ pub use scrub::{Scrub, Scrubbed};
 pub use segment::Segment;
 pub use sibling_dirs::sibling_path;
 pub use snapshot_install::{Beginning, INSTALL, IncomingError, IncomingLog, Outline, install_dir};
+pub use tail::TailMemory;
 
 use crate::disk::{DiskFile, FailedWrite};
 use crate::leader_epochs::LeaderEpochs;

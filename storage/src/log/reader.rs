@@ -251,7 +251,7 @@ impl LogReader {
 
     /// Like [`Self::may_wait`], for [`Self::fetch_checked`], which reads the headers in `max_bytes`.
     pub fn may_wait_for(&self, from: i64, max_bytes: u64) -> bool {
-        if from >= self.high_watermark().offset {
+        if from >= self.committed() {
             return false;
         }
         let segments = self.segments.load();
@@ -368,6 +368,11 @@ impl LogReader {
             return Ok(None);
         }
         let first = segment_index(segments, from);
+        if checks == VerifyLevel::Stamps
+            && let Some(fetched) = self.fetch_from_tail(&segments[first], from, limit, max_bytes)
+        {
+            return Ok(Some(fetched));
+        }
         for segment in &segments[first..] {
             if segment.base_offset() > limit.segment_base {
                 break;

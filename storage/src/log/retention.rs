@@ -43,8 +43,12 @@ impl Log {
             None if self.config.delete => self.count_expired_segments(now_ms)?,
             None => 0,
         };
-        let expired = expired.max(self.count_segments_below_start());
+        let mut expired = expired.max(self.count_segments_below_start());
         let segments = self.reader.segments.load_full();
+        // On a full disk, the older segments must go first.
+        if expired == segments.len() && self.write_tail().is_err() {
+            expired -= 1;
+        }
         if expired == segments.len() {
             self.roll(now_ms)?;
             // The owner journals the anchor now, not at the next append: the log will start there, so it must be a

@@ -19,6 +19,7 @@ use super::read_checks::ChecksumCheckpoint;
 use super::read_positions::ReadPositions;
 use super::reader::{LogPosition, Slice};
 use super::segment_txn_index::Aborts;
+use super::tail::SegmentFile;
 use crate::disk::{Disk, DiskFile, is_lost, read_exact_at};
 use crate::journal::CleanedSegment;
 use crate::offset_index::{self, OffsetIndexBuilder, OffsetIndexView};
@@ -29,7 +30,9 @@ use crate::time_index::{self, TimeIndexBuilder, TimeIndexView};
 #[derive(Debug)]
 pub struct Segment {
     base_offset: i64,
+    /// The same object as `tail`, as readers see it.
     file: Arc<dyn DiskFile>,
+    tail: Arc<SegmentFile>,
     size: AtomicU64,
     /// The indexes while the segment is the active one.
     pub(super) live: RwLock<Option<LiveIndex>>,
@@ -175,9 +178,11 @@ impl Segment {
         size: u64,
         cleaned: Option<CleanedSegment>,
     ) -> Self {
+        let tail = Arc::new(SegmentFile::new(file));
         Segment {
             base_offset,
-            file,
+            file: tail.clone(),
+            tail,
             size: AtomicU64::new(size),
             live: RwLock::new(None),
             sealed: ArcSwapOption::empty(),
@@ -213,9 +218,13 @@ impl Segment {
         self.size.load(Ordering::Acquire)
     }
 
-    /// The file of batches.
+    /// The file of batches, including its tail.
     pub fn file(&self) -> &Arc<dyn DiskFile> {
         &self.file
+    }
+
+    pub(super) fn tail(&self) -> &Arc<SegmentFile> {
+        &self.tail
     }
 
     pub(super) fn set_size(&self, size: u64) {

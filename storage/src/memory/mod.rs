@@ -63,6 +63,8 @@ budgets! {
     Responses: 24, 64, Some("weir.max.response.bytes");
     /// Produced batches while they are decompressed and checked.
     Validation: 32, 128, None;
+    /// The newest batches of all partitions, until they are written to their segments.
+    Tails: 32, 128, None;
     /// Batches from leaders that are not written yet.
     PeerInbox: 24, 256, None;
     /// Batches that wait for a follower. Followers that keep up share the same buffers.

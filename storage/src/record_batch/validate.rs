@@ -89,6 +89,8 @@ pub struct ProducedBatch {
     pub bytes: Bytes,
     /// The condition for accepting the batch, if it is transactional.
     pub admitted: Admitted,
+    /// The batch is acknowledged before it is committed (`acks=1`), so it must be in its file when the append returns.
+    pub is_write_through: bool,
 }
 
 impl ProducedBatch {
@@ -98,6 +100,7 @@ impl ProducedBatch {
             header,
             bytes,
             admitted: Admitted::IfOpen,
+            is_write_through: false,
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::planted::Bug;
 pub const BLOCK: usize = 4096;
 /// Bytes of an entry before its batches.
 pub const ENTRY_HEADER_LEN: usize = 40;
-const HEADER_LEN: usize = 72;
+pub(super) const HEADER_LEN: usize = 72;
 /// Bytes of the id and the checksum.
 const ID_AND_CRC_LEN: usize = 20;
 const NO_KEY_ID: [u8; 8] = [0; 8];

@@ -1,8 +1,11 @@
 //! The write-ahead ring: makes the small appends of many logs durable with one write.
 //!
-//! Syncing a growing file also writes filesystem metadata, once per file. The ring is a file of fixed size that was filled
-//! beforehand, so overwriting a part of it writes nothing else. A flush copies the new batches of all logs into one frame and
-//! writes that with `O_DIRECT` and `O_DSYNC`. The segments are synced later, which frees the frame. Only recovery reads the ring.
+//! Syncing a growing file also writes filesystem metadata, once per file. The ring is a file of fixed size that is overwritten
+//! in place, which writes nothing else. A flush copies the new batches of all logs into one frame and writes that with `O_DIRECT`
+//! and `O_DSYNC`. The segments are synced later, which frees the frame. Only recovery reads the ring.
+//!
+//! Only the start of a large ring is filled beforehand, and a light load [stays there](Ring::rewind_if_mostly_free). The rest takes
+//! disk space when a heavy load first reaches it, whose frames are large enough to hide the cost of that.
 //!
 //! Invariants:
 //! - A frame consists of whole blocks, and a block is overwritten only after a durable frame marks it as free.
@@ -67,6 +70,8 @@ const SUFFIX: &str = ".ring";
 const SALVAGED_SUFFIX: &str = ".salvaged.ring";
 /// Write size for zero-filling a new ring.
 const ZERO_FILL_CHUNK_BYTES: u64 = 1 << 20;
+/// A ring is filled up to this size or a quarter of its own, whichever is more.
+const MIN_FILLED_BYTES: u64 = 64 << 20;
 /// The smallest ring, in bytes.
 pub const MIN_BYTES: u64 = 8 * BLOCK as u64;
 
@@ -107,7 +112,7 @@ pub struct Ring {
 }
 
 impl Ring {
-    /// Durably creates a zero-filled ring of about `bytes` in `dir`. Aborts if `is_cancelled` returns true. After an
+    /// Durably creates a ring of about `bytes` in `dir`. Aborts if `is_cancelled` returns true. After an
     /// error, tries to remove the file.
     pub fn create(
         disk: &dyn Disk,
@@ -128,7 +133,9 @@ impl Ring {
             space: Mutex::new(SpaceAllocator::new(size)),
             buffers: Mutex::default(),
         };
-        let created = zero_fill(&*ring.file, size, is_cancelled)
+        let created = zero_fill(&*ring.file, filled_bytes(size), is_cancelled)
+            .and_then(|()| ring.file.set_len(size))
+            .and_then(|()| ring.file.sync_data())
             .and_then(|()| ring.write(ring.reserve(0).expect("a new ring has room"), |_| {}))
             .and_then(|()| disk.sync_dir(dir));
         created
@@ -150,13 +157,23 @@ impl Ring {
         self.space.lock().used()
     }
 
+    /// The disk space that the file may still take.
+    pub fn unallocated(&self) -> u64 {
+        self.size - filled_bytes(self.size).max(self.space.lock().reached())
+    }
+
     /// The position after the last reserved frame.
     pub fn head(&self) -> u64 {
         self.space.lock().head()
     }
 
+    /// The bytes of entries that fit into the largest frame.
+    pub fn max_entry_bytes(&self) -> u64 {
+        (self.size / 4).min(BUFFER_LEN as u64) - frame::HEADER_LEN as u64
+    }
+
     /// Reserves a frame for `entry_bytes` of entries. Returns `None` if the ring is full, a write has failed, or the
-    /// frame would exceed 2 MiB. Every reservation must be written, or later frames can never be freed.
+    /// frame would exceed 8 MiB. Every reservation must be written, or later frames can never be freed.
     pub fn reserve(&self, entry_bytes: usize) -> Option<Reservation> {
         let len = Some(frame::padded_len(entry_bytes)).filter(|len| *len <= BUFFER_LEN)?;
         self.space.lock().reserve(len as u64)
@@ -184,13 +201,24 @@ impl Ring {
         reservation.map_or(Ok(()), |reservation| self.write(reservation, |_| {}))
     }
 
+    /// Skips the rest of this lap with an empty frame, if there is plenty of room at the file's start. The skipped part counts as used,
+    /// so call this just before syncing the segments.
+    pub fn rewind_if_mostly_free(&self) -> io::Result<()> {
+        let reservation = self.space.lock().reserve_next_lap();
+        reservation.map_or(Ok(()), |reservation| self.write(reservation, |_| {}))
+    }
+
     /// Whether a write has failed.
     pub fn has_failed(&self) -> bool {
         self.space.lock().has_failed()
     }
 }
 
-/// Writes every block once. `fallocate` is not enough: the first write to a preallocated block changes filesystem
+fn filled_bytes(size: u64) -> u64 {
+    size.min(MIN_FILLED_BYTES.max((size / 4).next_multiple_of(BLOCK as u64)))
+}
+
+/// Writes every block below `size` once. `fallocate` is not enough: the first write to a preallocated block changes filesystem
 /// metadata.
 fn zero_fill(file: &dyn DiskFile, size: u64, is_cancelled: impl Fn() -> bool) -> io::Result<()> {
     let mut buffer = Buffer::new()?;

@@ -43,6 +43,8 @@ pub(super) struct SpaceAllocator {
     /// The frames that are reserved and not durable, by [`Reservation::position`].
     in_flight: BTreeSet<u64>,
     has_failed: bool,
+    /// The file offset up to which frames were reserved in any lap.
+    reached: u64,
 }
 
 impl SpaceAllocator {
@@ -61,12 +63,23 @@ impl SpaceAllocator {
         self.head - self.reusable
     }
 
+    pub(super) fn reached(&self) -> u64 {
+        self.reached
+    }
+
     pub(super) fn has_failed(&self) -> bool {
         self.has_failed
     }
 
     pub(super) fn reserve(&mut self, len: u64) -> Option<Reservation> {
         self.reserve_with_headroom(len, BLOCK as u64)
+    }
+
+    /// Reserves an empty frame at the start of the next lap, if an eighth of the ring is free there, and twice as much as is used.
+    pub(super) fn reserve_next_lap(&mut self) -> Option<Reservation> {
+        let (start, room) = (self.head.next_multiple_of(self.size), self.reusable % self.size);
+        let is_mostly_free = room >= (self.size / 8).max(2 * self.used());
+        is_mostly_free.then(|| self.reserve_at(start, BLOCK as u64, BLOCK as u64))?
     }
 
     /// Moves the tail, and reserves the empty frame that records it. `None` if it is recorded already.
@@ -100,6 +113,10 @@ impl SpaceAllocator {
             true => self.head.next_multiple_of(self.size),
             false => self.head,
         };
+        self.reserve_at(start, len, spare)
+    }
+
+    fn reserve_at(&mut self, start: u64, len: u64, spare: u64) -> Option<Reservation> {
         if self.has_failed || start + len + spare > self.reusable + self.size {
             return None;
         }
@@ -113,6 +130,7 @@ impl SpaceAllocator {
         };
         self.in_flight.insert(self.head);
         self.head = reservation.end;
+        self.reached = self.reached.max(start % self.size + len);
         Some(reservation)
     }
 }

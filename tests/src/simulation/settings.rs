@@ -97,14 +97,13 @@ pub(crate) fn metadata_settings() -> PartitionSettings {
     }
 }
 
-/// The size up to which write-ahead rings may grow.
-pub(crate) const MAX_RING_BYTES: u64 = 2 * MIN_BYTES;
-
 /// A write-ahead ring of 8 to 23 blocks, which wraps and fills up often.
 pub(crate) fn ring_settings(random: u64) -> RingSettings {
     RingSettings {
         bytes: MIN_BYTES + random % 16 * BLOCK as u64,
         seed: Uuid::from_u64_pair(random, !random),
+        // From none to a few chunks, so that tails often run out of memory.
+        tail_bytes: (random >> 8) as usize % 6 * (32 << 10),
         is_eager: true,
     }
 }

@@ -12,7 +12,7 @@ use weir_coordinator::group::GroupConfig;
 
 use super::faults::StopKind;
 use super::report::{Broken, broken};
-use super::settings::{MAX_RING_BYTES, SimulatedSettings, metadata_settings, ring_settings};
+use super::settings::{SimulatedSettings, metadata_settings, ring_settings};
 use super::world::{Running, World};
 
 /// After this many consecutive failed starts, the disk faults are cleared.
@@ -42,7 +42,6 @@ impl World {
                 Ok(node) => {
                     if self.has_ring {
                         node.use_rings(ring_settings(self.random.next()));
-                        node.set_ring_growth_limit(MAX_RING_BYTES);
                     }
                     let coordinators = Arc::new(self.coordinators(&node));
                     node.set_observer(coordinators.clone());

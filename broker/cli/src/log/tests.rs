@@ -50,7 +50,8 @@ fn data_dir_after(stop: StopKind) -> tempfile::TempDir {
     node.use_rings(RingSettings {
         bytes: 1 << 16,
         seed: RING_ID,
-        is_eager: true,
+        tail_bytes: 1 << 20,
+ is_eager: true,
     });
     node.flusher().maintain_rings();
     for (index, count) in [(0, 3), (1, 2)] {

@@ -127,7 +127,8 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         fetching,
         has_read: AtomicBool::new(false),
     };
-    if !fetch.may_read_from_disk(context) {
+    let will_wait = body.max_wait_ms > 0 && body.min_bytes > 0 && fetch.is_at_log_ends(context);
+    if !will_wait && !fetch.may_read_from_disk(context) {
         let reads = fetch.read(context, None);
         let is_complete = (body.max_wait_ms <= 0 && !remote::is_awaiting_download(&reads))
             || fetch.is_satisfied(&reads, &missing_partition_flags(&reads));
@@ -167,7 +168,7 @@ fn authorize(
         return vec![is_denied.then_some(ResponseError::TopicAuthorizationFailed); requested.len()];
     }
     let mut auth_errors = Vec::with_capacity(requested.len());
-    for of_topic in requested.chunk_by(|a, b| (&a.key.topic, a.key.topic_id) == (&b.key.topic, b.key.topic_id)) {
+    for of_topic in requested.chunk_by(|a, b| a.key.is_of_same_topic(&b.key)) {
         let error = authorizer
             .check_topic_by_key(topic_key(&of_topic[0].key, version))
             .err();
@@ -289,13 +290,16 @@ impl Fetch {
         deadline: Instant,
         mut interrupt: FetchInterrupt,
     ) -> Vec<PartitionRead> {
-        let (mut missing, began) = (None, Instant::now());
+        let (mut missing, began, mut is_woken) = (None, Instant::now(), false);
         loop {
             let wakeup = Arc::new(Notify::new());
-            for partition in self.partitions(context) {
-                partition.watch(wakeup.clone());
+            // Read after registering the watches, so that no update is missed. The read after a wake-up usually ends the fetch.
+            if !is_woken {
+                self.any_local_partition(context, |partition, _| {
+                    partition.watch(wakeup.clone());
+                    false
+                });
             }
-            // Read after registering the watches, so that no update is missed.
             let reads = self.read_async(context, &wakeup).await;
             let deadline = match remote::is_awaiting_download(&reads) {
                 true => deadline.max(began + remote::max_wait(context).min(MAX_WAIT)),
@@ -305,8 +309,11 @@ impl Fetch {
             if self.is_satisfied(&reads, missing) || Instant::now() >= deadline {
                 return reads;
             }
+            if std::mem::take(&mut is_woken) {
+                continue;
+            }
             tokio::select! {
-                () = wakeup.notified() => {}
+                () = wakeup.notified() => is_woken = true,
                 () = tokio::time::sleep_until(deadline) => return reads,
                 () = interrupt.triggered() => return reads,
             }
@@ -348,30 +355,29 @@ impl Fetch {
 
     /// Whether locating the records may block on the disk. The connection handles the I/O for sending them.
     fn may_read_from_disk(&self, context: &Context) -> bool {
-        let locator = context.node.locator();
-        self.fetching.asked.iter().any(|requested| {
-            locate_partition(&locator, &requested.key, self.header.api_version)
-                .here()
-                .is_some_and(|partition| {
-                    let from = requested.fetch_offset;
-                    let may_wait = partition.fetch_may_wait(from, requested.max_bytes.max(0) as u64)
-                        || self.isolation == Isolation::Committed && partition.reader().aborted_may_wait(from);
-                    may_wait && from >= partition.first_local_read()
-                })
+        self.any_local_partition(context, |partition, requested| {
+            let from = requested.fetch_offset;
+            let may_wait = partition.fetch_may_wait(from, requested.max_bytes.max(0) as u64)
+                || self.isolation == Isolation::Committed && partition.reader().aborted_may_wait(from);
+            may_wait && from >= partition.first_local_read()
         })
     }
 
-    fn partitions(&self, context: &Context) -> Vec<Arc<Partition>> {
-        let locator = context.node.locator();
-        self.fetching
-            .asked
-            .iter()
-            .filter_map(|requested| {
-                locate_partition(&locator, &requested.key, self.header.api_version)
-                    .here()
-                    .cloned()
+    /// Whether no partition has new records.
+    fn is_at_log_ends(&self, context: &Context) -> bool {
+        !self.any_local_partition(context, |it, requested| requested.fetch_offset != it.reader().committed())
+    }
+
+    /// Visits the requested partitions that this node has, until `found` returns true.
+    fn any_local_partition(&self, context: &Context, mut found: impl FnMut(&Partition, &PartitionRequest) -> bool) -> bool {
+        let (locator, version) = (context.node.locator(), self.header.api_version);
+        let mut by_topic = self.fetching.asked.chunk_by(|a, b| a.key.is_of_same_topic(&b.key));
+        by_topic.any(|of_topic| {
+            locator.local_topic(topic_key(&of_topic[0].key, version)).is_some_and(|topic| {
+                let mut of_topic = of_topic.iter();
+                of_topic.any(|it| topic.partitions.get(&it.key.partition).is_some_and(|local| found(local, it)))
             })
-            .collect()
+        })
     }
 
     /// Whether to respond now: on enough bytes, an error, a diverging epoch, or if there is nothing to wait for.

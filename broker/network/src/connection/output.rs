@@ -1,4 +1,5 @@
-//! Writes responses: bytes gathered into few system calls, file ranges by `sendfile` unless they are small or encrypted.
+//! Writes responses: bytes and the tails of logs gathered into few system calls, other file ranges by `sendfile` unless they are small
+//! or encrypted.
 //!
 //! Invariant: parts are written completely and in order. If a file is unreadable or was truncated, the connection must
 //! close, because the frame's size has already been sent.
@@ -24,7 +25,10 @@ use super::send_syscalls::{send_file, send_more};
 use super::stream::{Encrypted, Stream, WRITE_BATCH};
 
 /// Maximum parts per vectored write.
-const MAX_IO_SLICES: usize = 64;
+const MAX_IO_SLICES: usize = 256;
+
+/// Bytes of tails per vectored write. They are copied just before it, so a slow client keeps no memory of them.
+const MAX_GATHERED_BYTES: usize = 256 << 10;
 
 /// A file is checked for page cache residency, and sent, in chunks of this size.
 const FILE_CHUNK_BYTES: u64 = 512 * 1024;
@@ -40,8 +44,8 @@ const MAX_INLINED_RANGE_BYTES: u64 = 8 * 1024;
 const TLS_BUFFER_OFFSET: usize = 2048;
 
 thread_local! {
-    /// Scratch buffer for file data to be encrypted.
-    static TLS_SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; TLS_BUFFER_OFFSET + WRITE_BATCH]);
+    /// For file data that is copied for one write.
+    static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; TLS_BUFFER_OFFSET + MAX_GATHERED_BYTES]);
 }
 
 #[derive(Default)]
@@ -74,7 +78,7 @@ impl Output {
         let Part::File { file, position, len } = part else {
             return None;
         };
-        let is_small = *len <= MAX_INLINED_RANGE_BYTES && self.memory + len <= COPY_CHUNK_BYTES;
+        let is_small = *len <= MAX_INLINED_RANGE_BYTES && self.memory + len <= COPY_CHUNK_BYTES && !is_in_memory(part);
         let mut bytes =
             (is_small && file.is_resident(*position, *len as usize).ok()?).then(|| vec![0; *len as usize])?;
         read_exact_at(&**file, &mut bytes, *position).ok()?;
@@ -129,55 +133,74 @@ impl Output {
         loop {
             match self.parts.front() {
                 None => return Poll::Ready(Ok(())),
-                Some(Part::Bytes(_)) => {
-                    let n = ready!(self.poll_write_bytes(stream, cx))?;
-                    self.advance_bytes(n);
-                }
-                Some(Part::File { file, position, len }) => {
+                Some(part @ Part::File { file, position, len }) if !is_in_memory(part) => {
                     let (file, position, len) = (file.clone(), *position, *len);
                     ready!(self.poll_page_in(&file, position, len, fault_in, metrics, cx))?;
-                    let step = len.min(self.cached_to - position);
+                    let stored = file.buffered_from().saturating_sub(position).max(1);
+                    let step = len.min(self.cached_to - position).min(stored);
                     ready!(match stream {
                         Stream::Plain(socket) => self.poll_write_file(socket, file, position, step, cx),
                         Stream::Encrypted(encrypted) => self.poll_encrypt_file(encrypted, &*file, position, step, cx),
                     })?;
                 }
+                Some(_) => {
+                    let n = ready!(self.poll_write_gathered(stream, cx))?;
+                    self.advance_gathered(n);
+                }
             }
         }
     }
 
-    fn poll_write_bytes(&self, stream: &mut Stream, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        let mut slices = [IoSlice::new(&[]); MAX_IO_SLICES];
-        let mut count = 0;
-        for (slice, part) in slices.iter_mut().zip(&self.parts) {
-            let Part::Bytes(bytes) = part else { break };
-            *slice = IoSlice::new(bytes);
-            count += 1;
-        }
-        let slices = &slices[..count];
-        match stream {
-            Stream::Plain(socket) if self.parts.len() == count => Pin::new(socket).poll_write_vectored(cx, slices),
-            Stream::Plain(socket) => poll_io(socket, cx, |socket| Ok(send_more(socket, slices)?)),
-            Stream::Encrypted(encrypted) => {
-                ready!(encrypted.poll_writable(cx))?;
-                Poll::Ready(encrypted.encrypt(slices))
+    /// Writes the first part, and the following ones that are in memory too.
+    fn poll_write_gathered(&self, stream: &mut Stream, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        let max_copied = match stream {
+            Stream::Plain(socket) => ready!(socket.poll_write_ready(cx)).map(|()| MAX_GATHERED_BYTES)?,
+            Stream::Encrypted(encrypted) => ready!(encrypted.poll_writable(cx)).map(|()| WRITE_BATCH)?,
+        };
+        SCRATCH.with_borrow_mut(|scratch| {
+            let mut free = &mut scratch[TLS_BUFFER_OFFSET..][..max_copied];
+            let mut slices = Vec::with_capacity(self.parts.len().min(MAX_IO_SLICES));
+            let mut whole_parts = 0;
+            for part in self.parts.iter().take(MAX_IO_SLICES) {
+                let bytes = match part {
+                    Part::Bytes(bytes) => &bytes[..],
+                    Part::File { .. } if !slices.is_empty() && !is_in_memory(part) => break,
+                    Part::File { file, position, len } => {
+                        let copied = free.len().min(*len as usize);
+                        let copy = free.split_off_mut(..copied).expect("the buffer has room");
+                        read_exact_at(&**file, copy, *position)?;
+                        copy
+                    }
+                };
+                slices.push(IoSlice::new(bytes));
+                if (bytes.len() as u64) < part.len() {
+                    break;
+                }
+                whole_parts += 1;
             }
-        }
+            let is_all = whole_parts == self.parts.len();
+            match stream {
+                Stream::Plain(socket) if is_all => Pin::new(socket).poll_write_vectored(cx, &slices),
+                Stream::Plain(socket) => poll_io(socket, cx, |socket| Ok(send_more(socket, &slices)?)),
+                Stream::Encrypted(encrypted) => Poll::Ready(encrypted.encrypt(&slices)),
+            }
+        })
     }
 
-    fn advance_bytes(&mut self, mut n: usize) {
+    fn advance_gathered(&mut self, mut n: usize) {
         self.written += n as u64;
-        self.memory -= n as u64;
-        while n > 0 {
-            let Some(Part::Bytes(bytes)) = self.parts.front_mut() else {
-                return;
+        while let Some(part) = self.parts.front_mut().filter(|_| n > 0) {
+            let taken = n.min(part.len() as usize);
+            n -= taken;
+            let Part::Bytes(bytes) = part else {
+                self.advance_file(taken as u64);
+                continue;
             };
-            if n < bytes.len() {
-                bytes.advance(n);
-                return;
+            self.memory -= taken as u64;
+            bytes.advance(taken);
+            if bytes.is_empty() {
+                self.parts.pop_front();
             }
-            n -= bytes.len();
-            self.parts.pop_front();
         }
     }
 
@@ -253,7 +276,7 @@ impl Output {
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<()>> {
         ready!(encrypted.poll_writable(cx))?;
-        let taken = TLS_SCRATCH.with_borrow_mut(|buffer| {
+        let taken = SCRATCH.with_borrow_mut(|buffer| {
             let buffer = &mut buffer[TLS_BUFFER_OFFSET..][..WRITE_BATCH.min(step as usize)];
             match file.read_at(buffer, position)? {
                 0 => Err(io::ErrorKind::UnexpectedEof.into()),
@@ -288,9 +311,16 @@ impl Output {
         *len -= n;
         if *len == 0 {
             self.parts.pop_front();
-            self.cached_to = 0;
-            self.descriptor = None;
+            (self.cached_to, self.descriptor, self.reading) = (0, None, None);
         }
+    }
+}
+
+/// Whether a part can be read without a system call.
+fn is_in_memory(part: &Part) -> bool {
+    match part {
+        Part::Bytes(_) => true,
+        Part::File { file, position, .. } => *position >= file.buffered_from(),
     }
 }
 

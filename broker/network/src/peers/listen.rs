@@ -27,7 +27,8 @@ use unauthenticated::{HandshakeSlot, PendingHandshakes};
 
 /// A peer counts as alive for this long after its last frame. Peers send a keepalive every second.
 const LIVENESS_TIMEOUT: Duration = Duration::from_secs(3);
-const READ_BUFFER_BYTES: usize = 64 << 10;
+/// The frames of one read share a flush.
+const READ_BUFFER_BYTES: usize = 1 << 20;
 
 /// The latest incoming stream of each peer.
 #[derive(Debug, Default)]

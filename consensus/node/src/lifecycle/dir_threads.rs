@@ -72,7 +72,7 @@ impl DirThreads {
                 self.flushers
                     .push(spawn(dir, "ring", move || node.flusher.for_dir(&own).run_ring())?);
             }
-            for _ in 0..super::threads::flusher_count(node) {
+            for _ in 0..super::threads::FLUSHERS {
                 let (node, own) = (node.clone(), dir.clone());
                 self.flushers
                     .push(spawn(dir, "flush", move || node.flusher.for_dir(&own).run())?);

@@ -111,8 +111,7 @@ impl Node {
             .online()
             .for_each(|dir| dir.remove_leftover_rings(&self.context));
         let open_rings = self.flusher.all_flushers().filter(|it| !it.close_ring()).count();
-        let is_clean =
-            open_rings == 0 && self.out_of_service().is_empty() && !all.iter().any(|partition| partition.needs_flush());
+        let is_clean = open_rings == 0 && self.out_of_service().is_empty() && all.iter().all(|it| it.is_flushed());
         if !is_clean {
             tracing::warn!("some partitions are out of service; the next start will verify all partitions");
             return;

@@ -11,8 +11,7 @@ use crate::lifecycle::dir_threads::DirThreads;
 use crate::node::Node;
 
 /// Per directory. While one thread waits for a slow sync, the other flushes newer writes.
-const MIN_FLUSHERS: usize = 2;
-const MAX_FLUSHERS: usize = 16;
+pub(super) const FLUSHERS: usize = 2;
 /// While one worker opens the partitions of new topics, the other serves consumer groups.
 const MIN_WORKERS: usize = 2;
 /// Limited because all workers share one queue.
@@ -49,7 +48,7 @@ impl NodeThreads {
             };
             threads.ticker = Some(Builder::new().name("weir-ticks".to_owned()).spawn(tick)?);
         }
-        for number in 0..flusher_count(node) {
+        for number in 0..FLUSHERS {
             let (node, thread) = (node.clone(), Builder::new().name(format!("weir-flush-{number}")));
             threads.flushers.push(thread.spawn(move || node.flusher().run())?);
         }
@@ -90,12 +89,6 @@ impl Drop for NodeThreads {
         self.node.task_pool().stop();
         self.workers.drain(..).for_each(join);
     }
-}
-
-/// Flush threads for each directory. Their passes are up to a third of the CPU time of small produce requests.
-pub(super) fn flusher_count(node: &Node) -> usize {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    (1 + cores / 3 / node.context.dirs.all().len()).clamp(MIN_FLUSHERS, MAX_FLUSHERS)
 }
 
 /// The number of worker threads. They complete the coordinators' writes and apply records to tables. In a cluster they

@@ -96,8 +96,7 @@ impl DiskSpace {
             }
         };
         let reserve = self.reserve_bytes;
-        let left = i64::try_from(free).unwrap_or(i64::MAX) - reserve as i64;
-        self.dir.ring.set_free_bytes(free.saturating_sub(reserve));
+        let left = i64::try_from(free).unwrap_or(i64::MAX) - reserve as i64 - self.dir.ring.committed_space() as i64;
         // Without a reserve, rely on the filesystem's out-of-space errors.
         self.available
             .store(if reserve == 0 { i64::MAX } else { left }, Ordering::Relaxed);

@@ -232,14 +232,18 @@ impl Node {
 
 /// Appending and deleting records.
 impl Node {
-    /// Appends a batch to a partition that this node leads, and schedules a flush.
+    /// Appends a batch to a partition that this node leads, and schedules a flush. On return it is in the page cache.
     pub fn append(&self, partition: &Arc<Partition>, batch: &ProducedBatch) -> Result<Append, AppendError> {
         self.check_room(partition)?;
-        self.append_and_flush(partition, batch, Urgency::Later, Partition::append)
+        let batch = ProducedBatch {
+            is_write_through: true,
+            ..batch.clone()
+        };
+        self.append_and_flush(partition, &batch, Urgency::Later, Partition::append)
     }
 
-    /// Like [`Node::append`], for callers that create a [`Commit`](crate::Commit). The flush starts when that is
-    /// awaited, hurried or dropped.
+    /// Like [`Node::append`], for callers that create a [`Commit`](crate::Commit). The batch may be only in memory until its flush,
+    /// which starts when the commit is awaited, hurried or dropped.
     pub fn append_awaited(&self, partition: &Arc<Partition>, batch: &ProducedBatch) -> Result<Append, AppendError> {
         self.check_room(partition)?;
         self.append_and_flush(partition, batch, Urgency::WhenAwaited, Partition::append)
@@ -387,7 +391,7 @@ impl Commit {
     /// Tries to complete the commit without waiting, and returns whether it is done. If recent flushes were fast,
     /// flushes on this thread to save a wake-up.
     pub fn settle(&self, node: &Node) -> bool {
-        // Send first, so that followers write while this node syncs.
+        // With write caching, the batch waits in the outboxes.
         self.partition().dispatch_outbound();
         if self.is_done() {
             return true;

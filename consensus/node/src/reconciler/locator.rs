@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use crate::metadata::image::Topic;
 use crate::reconciler::metadata_cache::Metadata;
-use crate::store::partition::{Partition, Topics};
+use crate::store::partition::{LocalTopic, Partition, Topics};
 use crate::transport::Leaders;
 
 /// How a request identifies a topic.
@@ -49,11 +49,16 @@ pub struct Locator<'a> {
 }
 
 impl Locator<'_> {
-    pub fn find(&self, topic: TopicKey<'_>, index: i32) -> Located<'_> {
-        let local = match topic {
+    /// The partitions of a topic that this node has, if any.
+    pub fn local_topic(&self, topic: TopicKey<'_>) -> Option<&Arc<LocalTopic>> {
+        match topic {
             TopicKey::Name(name) => self.topics.by_name(name),
             TopicKey::Id(id) => self.topics.by_id(id),
-        };
+        }
+    }
+
+    pub fn find(&self, topic: TopicKey<'_>, index: i32) -> Located<'_> {
+        let local = self.local_topic(topic);
         if let Some(partition) = local.and_then(|topic| topic.partitions.get(&index)) {
             return Located::Here(partition);
         }

@@ -19,9 +19,10 @@ impl Peers {
     }
 
     /// Runs `action`, and then sends all the messages that it queued.
-    pub(crate) fn with_batched_dispatch(&self, action: impl FnOnce()) {
-        defer_dispatch(action);
+    pub(crate) fn with_batched_dispatch<T>(&self, action: impl FnOnce() -> T) -> T {
+        let result = defer_dispatch(action);
         self.dispatch();
+        result
     }
 
     /// Runs `append` without sending, since more batches may follow. If `is_awaited`, the messages are sent when the

@@ -77,9 +77,8 @@ fn produce(env: &TestEnv, producer: Option<i64>, records: &[(u8, Option<Bytes>)]
     env.node.append(
         partition,
         &ProducedBatch {
-            header,
-            bytes,
             admitted,
+            ..ProducedBatch::new(header, bytes)
         },
     )
 }

@@ -235,8 +235,9 @@ impl Fetch {
                             first_offset: aborted.first_offset,
                         }));
                     }
+                    let is_in_memory = slice.position >= slice.file.buffered_from();
                     data.records = vec![Part::File {
-                        file: reader.watched(slice.file),
+                        file: if is_in_memory { slice.file } else { reader.watched(slice.file) },
                         position: slice.position,
                         len: slice.len,
                     }];

@@ -10,6 +10,7 @@ use super::Sessions;
 use crate::base::METADATA_TOPIC_ID;
 use crate::metadata::quorum::Quorum;
 use crate::node::Node;
+use crate::store::flush::with_deferred_wakeups;
 use crate::store::partition::Partition;
 use crate::transport::clock_report::{self, CLOCK_REPORT_GROUP};
 use crate::transport::heartbeats::{self, COALESCED_HEARTBEATS_GROUP, Heartbeats};
@@ -65,14 +66,23 @@ impl Node {
         });
     }
 
-    /// Handles several frames from a peer, and sends the responses together.
+    /// Handles the frames that arrived together from a peer. One flush covers their batches, the responses are sent together, and
+    /// each event loop is woken once.
     pub fn receive_all(&self, from: i32, frames: impl Iterator<Item = Frame>) {
-        self.peers
-            .with_batched_dispatch(|| frames.for_each(|frame| self.receive(from, frame)));
+        let mut needs_flush = false;
+        let handle = || frames.for_each(|frame| self.handle_frame(from, frame, &mut needs_flush));
+        self.peers.with_batched_dispatch(|| with_deferred_wakeups(handle));
+        if needs_flush {
+            self.flusher.expedite();
+        }
     }
 
     /// Handles a frame from a peer.
     pub fn receive(&self, from: i32, frame: Frame) {
+        self.receive_all(from, std::iter::once(frame));
+    }
+
+    fn handle_frame(&self, from: i32, frame: Frame, needs_flush: &mut bool) {
         let now_ms = || self.context.clock.monotonic_ms();
         match frame {
             Frame::Raft(COALESCED_HEARTBEATS_GROUP, message) => self.receive_heartbeats(from, &message),
@@ -82,16 +92,23 @@ impl Node {
                     self.cluster_clock.receive_report(from, report);
                 }
             }
-            Frame::Raft(group, mut message) => {
+            Frame::Raft(group, message) => {
                 // Ignore messages that claim to be from a different node.
                 if node_of(message.message.from) != Some(from) {
                     return;
                 }
-                // Metadata messages bypass the backlog limit.
-                if (group.topic_id == METADATA_TOPIC_ID || self.peers.backlog.admit(&mut message.batches))
-                    && let Some(partition) = self.partition_of(group).filter(|it| self.reserve_space(it, &message))
-                {
-                    partition.deliver(message, self.context.clock.wall_ms());
+                let Some(partition) = self.partition_of(group).filter(|it| self.reserve_space(it, &message)) else {
+                    return;
+                };
+                let now_ms = self.context.clock.wall_ms();
+                match partition.try_append_in_memory(message, now_ms) {
+                    None => *needs_flush = true,
+                    Some(mut message) => {
+                        // Metadata messages bypass the backlog limit.
+                        if partition.is_metadata() || self.peers.backlog.admit(&mut message.batches) {
+                            partition.deliver(message, now_ms);
+                        }
+                    }
                 }
             }
             Frame::Leads(reports) => self.peers.leaders().record(from, reports),

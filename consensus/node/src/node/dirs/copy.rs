@@ -118,6 +118,7 @@ impl LogCopy {
     /// Copies and syncs the remainder. The source must no longer change. `is_replacing`: the journal records a cleaned
     /// segment that may not have been renamed yet.
     pub(super) fn finish(&mut self, log: &LogReader, is_replacing: bool) -> io::Result<()> {
+        log.write_tail()?;
         self.remove_stale_segments(&log.segments())?;
         let LogFiles { disk, dir, .. } = log.files();
         let mut entries = disk.list(dir)?;

@@ -32,9 +32,4 @@ impl Node {
     pub fn use_rings(&self, settings: RingSettings) {
         self.context.dirs.enable_rings(settings);
     }
-
-    /// Lets the write-ahead rings grow after large bursts, up to a combined `total_bytes`.
-    pub fn set_ring_growth_limit(&self, total_bytes: u64) {
-        self.context.dirs.set_max_ring_bytes(total_bytes);
-    }
 }

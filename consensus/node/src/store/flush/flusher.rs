@@ -142,7 +142,6 @@ impl Flusher {
     /// The body of a flusher thread: runs passes until [`Flusher::stop`].
     pub fn run(&self) {
         self.sync_pool.get_or_init(|| ParallelPool::new(PendingFlush::sync_log));
-        self.queue.add_thread();
         abort_on_panic(|| {
             while let Some((mut batch, begun)) = self.queue.wait() {
                 self.stalled.take_stalled(&mut batch);

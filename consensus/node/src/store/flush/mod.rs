@@ -19,3 +19,4 @@ pub use wakeups::WakeRelay;
 
 pub(crate) use pass::{PendingFlush, abort_on_panic};
 pub(crate) use queue::{FlushQueue, Urgency};
+pub(crate) use wakeups::with_deferred_wakeups;

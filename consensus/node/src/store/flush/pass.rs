@@ -12,7 +12,7 @@ use std::io::Write as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use consensus::{Durability, ReplicaFlush};
 use storage::journal::JournalError;
@@ -28,9 +28,6 @@ use crate::store::ring::{Drain, RingWrite};
 
 /// With at least this many files, one `syncfs` is cheaper than syncing each file.
 const MIN_FILES_FOR_SYNCFS: usize = 12;
-/// A drain syncs its logs serially if that is estimated to take at most this long. No client waits for a drain, and
-/// ring writes can use the device in between.
-const SERIAL_DRAIN_TIME: Duration = Duration::from_millis(32);
 
 /// The flusher's metrics.
 #[derive(Debug, Default)]
@@ -99,7 +96,13 @@ pub struct FlushPass {
 
 impl FlushPass {
     /// Collects the partitions' dirty files. With `checkpoint`, the logs' derived files are written as well.
-    pub(crate) fn begin(mut partitions: Vec<Arc<Partition>>, flusher: &Flusher, checkpoint: bool) -> Self {
+    /// Leaders propose their new batches meanwhile, which go to each follower in one write before this node's own sync begins.
+    pub(crate) fn begin(partitions: Vec<Arc<Partition>>, flusher: &Flusher, checkpoint: bool) -> Self {
+        let peers = flusher.hosted.metadata().peers().clone();
+        peers.with_batched_dispatch(|| Self::collect(partitions, flusher, checkpoint))
+    }
+
+    fn collect(mut partitions: Vec<Arc<Partition>>, flusher: &Flusher, checkpoint: bool) -> Self {
         flusher.counters.passes.fetch_add(1, Ordering::Relaxed);
         let handled_failures = flusher.handled_syncfs_failures();
         let ring_write = match checkpoint {
@@ -145,27 +148,22 @@ impl FlushPass {
     pub(crate) fn sync(&mut self, flusher: &Flusher) {
         let dir = &flusher.dir;
         if let Some(write) = &mut self.ring_write {
-            dir.track_io(|| write.write(dir, &flusher.counters));
+            dir.track_io(|| write.write(flusher));
         }
         if let Some(drain) = &mut self.drain {
             dir.track_io(|| drain.sync_closed_partitions(flusher));
         }
         let journal_result = sync_journal(&self.flushes, flusher);
         let begun = Instant::now();
-        let is_short = |sync: Duration| sync * self.flushes.len() as u32 <= SERIAL_DRAIN_TIME;
-        let is_serial = self.drain.is_some() && flusher.queue.ring_write_time().is_some_and(is_short);
+        // No client waits for a drain.
+        let is_serial = self.drain.as_ref().is_some_and(|drain| !drain.is_urgent);
         self.used_syncfs = !is_serial && dir.track_io(|| sync_filesystem(&self.flushes, flusher));
-        let parallel_from = match self.drain {
-            Some(_) if is_serial => usize::MAX,
-            Some(_) => MIN_FILES_FOR_SYNCFS,
-            None => 2,
-        };
         match journal_result {
             Err(error) => self.set_results(|_| Err(sync_error("the journal", &error))),
             Ok(()) if self.used_syncfs => {
                 self.set_results(|flush| flush.log.as_ref().map_or(Ok(()), LogFlush::check_sound))
             }
-            Ok(()) => dir.track_io(|| sync_logs(&mut self.flushes, flusher, parallel_from)),
+            Ok(()) => dir.track_io(|| sync_logs(&mut self.flushes, flusher, is_serial)),
         }
         if !dir.ring.is_active() && self.flushes.iter().any(PendingFlush::could_use_ring) {
             dir.ring.record_sync(begun.elapsed());
@@ -208,12 +206,10 @@ impl FlushPass {
 
     fn report_results(mut self, flusher: &Flusher) -> Vec<Arc<Partition>> {
         let mut partitions = Vec::new();
-        if let Some(write) = self.ring_write.take() {
+        if let Some(mut write) = self.ring_write.take() {
+            flusher.queue.put_first(write.take_postponed());
             with_batched_notifications(flusher, || partitions.extend(write.end()));
-            flusher
-                .dir
-                .ring
-                .wake_for_writeback(flusher.context.clock.monotonic_ms());
+            flusher.dir.ring.wake_if_work_is_due();
         }
         // Partitions with new directory entries are notified last, because they may have to wait for a running `syncfs`.
         self.flushes.sort_by_key(PendingFlush::has_dir_entries);
@@ -237,16 +233,11 @@ impl FlushPass {
         let has_succeeded = |it: &&PendingFlush| it.result.is_ok() || Bug::RingFreedAfterFailedSync.is_planted();
         let succeeded = self.flushes.iter().filter(has_succeeded);
         if let Some(drain) = self.drain {
-            for PendingFlush { partition, .. } in &self.flushes {
-                partition.end_segment_sync();
-                if partition.wants_another_flush() {
-                    flusher.queue.push(partition, Urgency::Now);
-                }
-            }
+            self.flushes.iter().for_each(|it| flusher.end_drain_of(&it.partition));
             drain.end(flusher, succeeded.map(|it| &it.partition));
             return self.flushes.into_iter().map(|it| it.partition).collect();
         }
-        let synced = succeeded.filter(|it| it.flush.is_some()).map(|it| &it.partition);
+        let synced = succeeded.filter(|it| it.log().is_some()).map(|it| &it.partition);
         flusher.dir.ring.unpin(synced);
         for PendingFlush { partition, .. } in self.flushes {
             partition.end_segment_sync();
@@ -254,19 +245,27 @@ impl FlushPass {
         }
         for partition in &partitions {
             partition.queued.store(false, Ordering::SeqCst);
-            if partition.wants_another_flush() {
-                flusher.queue.requeue(partition);
-            }
+            flusher.queue.requeue_if_wanted(partition);
         }
         for partition in &self.deferred {
             // Clear `queued` before checking for a drain. The end of a drain does these in the opposite order, so no
             // flush is missed.
             partition.queued.store(false, Ordering::SeqCst);
-            if !partition.is_syncing_segments() && partition.wants_another_flush() {
-                flusher.queue.requeue(partition);
+            if !partition.is_syncing_segments() {
+                flusher.queue.requeue_if_wanted(partition);
             }
         }
         partitions
+    }
+}
+
+impl Flusher {
+    /// Ends a drain's exclusive sync of a partition, and queues the flush that may have waited for it.
+    pub(crate) fn end_drain_of(&self, partition: &Arc<Partition>) {
+        partition.end_segment_sync();
+        if partition.wants_another_flush().is_some() {
+            self.queue.push(partition, Urgency::Now);
+        }
     }
 }
 
@@ -352,10 +351,10 @@ fn sync_filesystem(flushes: &[PendingFlush], flusher: &Flusher) -> bool {
 }
 
 /// Syncs each log individually, in parallel if the flusher has threads.
-fn sync_logs(flushes: &mut Vec<PendingFlush>, flusher: &Flusher, parallel_from: usize) {
+fn sync_logs(flushes: &mut Vec<PendingFlush>, flusher: &Flusher, is_serial: bool) {
     let has_log = |it: &PendingFlush| it.log().is_some();
     match flusher.sync_pool.get() {
-        Some(syncing) if flushes.iter().filter(|it| has_log(it)).count() >= parallel_from => {
+        Some(syncing) if !is_serial && flushes.iter().filter(|it| has_log(it)).count() > 1 => {
             let (logs, others) = std::mem::take(flushes).into_iter().partition(has_log);
             *flushes = syncing.run(logs);
             flushes.extend::<Vec<PendingFlush>>(others);

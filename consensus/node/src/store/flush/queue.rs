@@ -2,8 +2,7 @@
 //!
 //! A sync costs about the same for one batch as for many. So writes without a waiter (acks=1, and no consumer at the
 //! log end) stay queued for [`LINGER`], and an awaited write flushes all queued writes with it. Writes that arrive
-//! during a pass wait for its end, unless it takes longer than [`SLOW_PASS_THRESHOLD`], or there are spare threads and so many
-//! partitions that the CPU is the limit.
+//! during a pass wait for its end, unless it takes longer than [`SLOW_PASS_THRESHOLD`].
 //!
 //! If passes are infrequent and faster than a thread switch, as on tmpfs, the waiting request runs its own. A write of the ring may
 //! [wait](CommitDelay) for requests that are about to arrive.
@@ -26,10 +25,6 @@ const LINGER: Duration = Duration::from_millis(4);
 /// cache flush.
 const SLOW_PASS_THRESHOLD: Duration = Duration::from_millis(1);
 const SLOW_PASS_RING_WRITES: u32 = 8;
-
-/// The estimated CPU time of a pass per partition. Passes may overlap if the sum reaches the duration of a ring write.
-const CPU_PER_PARTITION: Duration = Duration::from_micros(5);
-const MIN_OVERLAPPING_PARTITIONS: usize = 16;
 
 /// A pass shorter than this counts as fast.
 const FAST_PASS_THRESHOLD: Duration = Duration::from_micros(200);
@@ -107,11 +102,23 @@ impl FlushQueue {
     }
 
     /// Requeues a partition at the end of a pass. Wakes no thread, because the caller checks the queue next.
-    pub(crate) fn requeue(&self, partition: &Arc<Partition>) {
-        if !partition.queued.swap(true, Ordering::SeqCst) {
+    pub(crate) fn requeue_if_wanted(&self, partition: &Arc<Partition>) {
+        if let Some(urgency) = partition.wants_another_flush()
+            && !partition.queued.swap(true, Ordering::SeqCst)
+        {
             let mut state = self.state.lock();
             state.add(partition.clone(), Instant::now());
-            state.is_awaited |= partition.is_awaited();
+            state.is_awaited |= urgency == Urgency::Now || partition.is_awaited();
+            self.publish_and_unlock(state, false);
+        }
+    }
+
+    /// Returns partitions that a pass took and left, which are still marked as queued. The caller checks the queue next.
+    pub(super) fn put_first(&self, partitions: Vec<Arc<Partition>>) {
+        if !partitions.is_empty() {
+            let mut state = self.state.lock();
+            state.queued.splice(..0, partitions);
+            state.is_awaited = true;
             self.publish_and_unlock(state, false);
         }
     }
@@ -162,11 +169,6 @@ impl FlushQueue {
         self.expected.store(state.delay.expected_writes(), Ordering::SeqCst);
     }
 
-    /// How long a write of the ring takes, if the last pass was one.
-    pub(super) fn ring_write_time(&self) -> Option<Duration> {
-        Some(self.state.lock().delay.sync_time).filter(|it| !it.is_zero())
-    }
-
     /// Requests a pass to sync the journal, even if no partition is queued.
     pub(crate) fn request_journal_sync(&self) {
         let mut state = self.state.lock();
@@ -181,11 +183,6 @@ impl FlushQueue {
         let partitions = state.drain();
         self.publish_and_unlock(state, false);
         partitions
-    }
-
-    /// Counts a thread that is going to [wait](FlushQueue::wait).
-    pub(super) fn add_thread(&self) {
-        self.state.lock().threads += 1;
     }
 
     /// Blocks until a pass is due, and returns its partitions; `None` if the queue is stopped and empty. Call
@@ -213,7 +210,7 @@ impl FlushQueue {
     /// Takes the queue for an inline flush by the waiting request. Returns `None` if recent passes were slow or
     /// frequent, or there is more to sync than one partition. Call [`FlushQueue::end_inline_pass`] afterwards.
     pub(crate) fn try_begin_inline_pass(&self) -> Option<StartedPass> {
-        if !self.is_fast.load(Ordering::Relaxed) || self.is_awaited.load(Ordering::Relaxed) {
+        if storage::knob("NO_INLINE", 0) == 1 || !self.is_fast.load(Ordering::Relaxed) || self.is_awaited.load(Ordering::Relaxed) {
             return None;
         }
         let mut state = self.state.lock();
@@ -285,7 +282,6 @@ struct State<T> {
     is_awaited: bool,
     /// The linger deadline of the queued writes.
     due: Option<Instant>,
-    threads: usize,
     /// When each running pass began, oldest first.
     running: Vec<Instant>,
     /// When the last pass ended.
@@ -306,7 +302,6 @@ impl<T> State<T> {
         self.add(partition, now);
         match urgency {
             Urgency::Now => self.mark_awaited(),
-            _ if self.is_awaited && self.allows_concurrent_pass() => self.request_wakeup(),
             Urgency::Later => self.has_unattended_work(now) && self.request_wakeup(),
             Urgency::WhenAwaited => false,
         }
@@ -369,16 +364,8 @@ impl<T> State<T> {
 
     /// When the running pass counts as slow, so that another may start concurrently.
     fn slow_pass_deadline(&self) -> Option<Instant> {
-        let limit = SLOW_PASS_THRESHOLD.max(SLOW_PASS_RING_WRITES * self.delay.sync_time);
-        let newest = self.running.last().filter(|_| !self.allows_concurrent_pass());
-        newest.map(|begun| *begun + limit)
-    }
-
-    /// Whether enough is queued to justify a concurrent pass. One thread stays free in case all passes are slow.
-    fn allows_concurrent_pass(&self) -> bool {
-        let (count, ring_write) = (self.queued.len(), self.delay.sync_time);
-        let is_enough = count >= MIN_OVERLAPPING_PARTITIONS && CPU_PER_PARTITION * count as u32 >= ring_write;
-        is_enough && !ring_write.is_zero() && (2..self.threads).contains(&(self.running.len() + 1))
+        let limit = (SLOW_PASS_THRESHOLD * storage::knob("SLOW_MS", 1) as u32).max(SLOW_PASS_RING_WRITES * self.delay.sync_time);
+        self.running.last().map(|begun| *begun + limit)
     }
 
     /// Whether the waiting request should run the pass on its own thread.
@@ -447,7 +434,6 @@ impl<T> Default for State<T> {
             journal: false,
             is_awaited: false,
             due: None,
-            threads: 0,
             running: Vec::new(),
             ended: None,
             next_check: None,

@@ -69,7 +69,7 @@ impl Wake for RelayedWaker {
 
 /// Runs `complete`, deferring its wake-ups of wrapped tasks until it returns. `complete` must not wait for such a task.
 /// Any other wait, such as for a partition's lock, delays all the wake-ups.
-pub(super) fn with_deferred_wakeups(complete: impl FnOnce()) {
+pub(crate) fn with_deferred_wakeups(complete: impl FnOnce()) {
     let outer = DEFERRED.replace(Some(Vec::new()));
     complete();
     let mut woken = DEFERRED.replace(outer).unwrap_or_default();

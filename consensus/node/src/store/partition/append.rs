@@ -85,7 +85,7 @@ impl Partition {
             _ => self.check_not_linked()?,
         }
         let was_healthy = replica.failure().is_none();
-        let result = replica.append_admitted((&batch.header, &batch.bytes), batch.admitted, now_ms);
+        let result = replica.append_produced(batch, now_ms);
         if was_healthy && matches!(replica.failure(), Some(ReplicaError::Poisoned(_))) {
             // Syncing the truncation of a failed write has failed. No flush pass sees that, so count it here.
             self.counters.failures.fetch_add(1, Ordering::Relaxed);

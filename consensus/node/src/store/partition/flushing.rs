@@ -3,11 +3,12 @@
 use std::sync::atomic::Ordering;
 
 use consensus::{Durability, Replica, ReplicaError, ReplicaFlush, RingFlush, Role};
-use storage::log::LogError;
+use storage::log::{Log, LogError};
 use storage::planted::Bug;
 
-use super::{NOT_NEWLY_CREATED, Partition};
+use super::{NOT_NEWLY_CREATED, Partition, ReplicaGuard};
 use crate::base::clock::TICK_MS;
+use crate::store::flush::Urgency;
 
 impl Partition {
     /// Whether the partition needs a flush now, because something is waiting for a sync.
@@ -25,14 +26,21 @@ impl Partition {
         }
     }
 
-    /// Whether the partition must be requeued at the end of a flush.
-    pub(crate) fn wants_another_flush(&self) -> bool {
+    /// How soon the partition must be flushed again after a flush, if at all.
+    pub(crate) fn wants_another_flush(&self) -> Option<Urgency> {
         let again = self.flush_again.swap(false, Ordering::SeqCst);
-        self.wants_flush() || (!self.is_closed() && (self.wants_segment_sync() || (again && self.needs_flush())))
+        let is_wanted =
+            self.wants_flush() || (!self.is_closed() && (self.wants_segment_sync() || (again && self.needs_flush())));
+        is_wanted.then_some(if again { Urgency::Now } else { Urgency::Later })
     }
 
     pub(crate) fn needs_flush(&self) -> bool {
         self.lock_replica().needs_flush()
+    }
+
+    /// Whether everything is durable, and no tail is left that could not be written.
+    pub(crate) fn is_flushed(&self) -> bool {
+        !self.needs_flush() && self.with_replica(|replica| replica.with_log(|log| log.has_tail())) != Some(true)
     }
 
     /// Acquires the exclusive right to sync the segments. Returns `false` if another flush holds it.
@@ -74,26 +82,41 @@ impl Partition {
     pub(crate) fn take_flush(&self, checkpoint: bool) -> Option<ReplicaFlush> {
         self.flush_again.store(false, Ordering::SeqCst);
         let is_requested = self.wants_segment_sync.swap(false, Ordering::SeqCst);
-        self.take_segment_flush(checkpoint, checkpoint || is_requested)
-    }
-
-    /// Takes the files that a ring drain must sync. `None` if everything is synced, or the partition has failed.
-    pub(crate) fn take_drain_flush(&self) -> Option<ReplicaFlush> {
-        self.wants_segment_sync.store(false, Ordering::SeqCst);
-        self.take_segment_flush(false, true)
-    }
-
-    fn take_segment_flush(&self, checkpoint: bool, despite_ring: bool) -> Option<ReplicaFlush> {
         self.unflushed.store(0, Ordering::Relaxed);
+        if !checkpoint && !is_requested && self.lock_replica().is_durable_in_ring() {
+            return None;
+        }
+        // Write most of the tail while appends continue. Taking the flush writes the rest, and reports a failure.
+        _ = self.dir().track_io(|| self.reader.write_tail());
+        self.take_segment_flush(self.lock_replica(), checkpoint)
+    }
+
+    /// Takes the files that a ring drain must sync. `None` if everything is synced, or the partition has failed. Fails if
+    /// the tail cannot be written.
+    pub(crate) fn take_drain_flush(&self) -> Result<Option<ReplicaFlush>, LogError> {
+        self.wants_segment_sync.store(false, Ordering::SeqCst);
+        _ = self.reader.write_tail();
         let mut replica = self.lock_replica();
+        if !self.is_closed()
+            && let Ok(written) = replica.with_log(Log::write_tail)
+        {
+            written?;
+        }
+        self.unflushed.store(0, Ordering::Relaxed);
+        Ok(self.take_segment_flush(replica, false))
+    }
+
+    fn take_segment_flush(&self, mut replica: ReplicaGuard<'_>, checkpoint: bool) -> Option<ReplicaFlush> {
         // Taking a flush may create files, which a closed partition must not do.
-        if self.is_closed() || (!despite_ring && replica.is_durable_in_ring()) {
+        if self.is_closed() {
             return None;
         }
         let flush = replica.take_flush(checkpoint);
         // A drain unpins a partition that has nothing to flush, so batches that are only in the ring would be lost.
         debug_assert!(
-            flush.is_some() || replica.synced_end().map(|it| it.offset) >= replica.durable_end().map(|it| it.offset),
+            flush.is_some()
+ || self.reader.refuses_writes()
+ || replica.synced_end().map(|it| it.offset) >= replica.durable_end().map(|it| it.offset),
             "{self} has nothing to flush, but some of its batches are durable only in the ring"
         );
         // `take_flush` also runs the Raft work that appends deferred, which may have failed.
@@ -109,7 +132,11 @@ impl Partition {
     }
 
     pub(crate) fn on_ring_flushed(&self, flush: &RingFlush) {
-        self.report_flush(|replica| replica.ring_flushed(flush));
+        // A successor may have read the ring before this write, and not found the batches in the segment either.
+        self.report_flush(|replica| match self.is_closed() {
+            true => Ok(()),
+            false => replica.ring_flushed(flush),
+        });
     }
 
     fn report_flush(&self, report: impl FnOnce(&mut Replica) -> Result<(), ReplicaError>) {

@@ -136,6 +136,7 @@ impl Partition {
         dir: Arc<LogDir>,
     ) -> Self {
         replica.set_broadcasts_commits(settings.followers_serve);
+        replica.set_tail_memory(dir.ring.tails.clone());
         let reader = replica.reader().clone();
         let replication = replication::Replication::new(peers, reader.end_offset());
         let announced = reader.high_watermark().offset.into();

@@ -211,6 +211,21 @@ impl Partition {
         }
     }
 
+    /// Steps an append on the caller's thread if that cannot block, and otherwise returns it for [`Partition::deliver`]. The caller
+    /// must expedite the flush.
+    pub(crate) fn try_append_in_memory(self: &Arc<Self>, message: PeerMessage, now_ms: i64) -> Option<PeerMessage> {
+        let replica = (!message.batches.is_empty()).then(|| self.try_lock_replica()).flatten();
+        let Some(replica) = replica.filter(|it| !self.replication.has_input() && it.appends_in_memory(&message, now_ms))
+        else {
+            return Some(message);
+        };
+        if self.step_messages(replica, false, std::iter::once((message, now_ms))) {
+            self.flush_again.store(true, Ordering::SeqCst);
+            self.flush_queue.push(self, Urgency::WhenAwaited);
+        }
+        None
+    }
+
     /// Whether the replica has nothing to do but heartbeats: see [`consensus::IdleTimers`].
     pub fn is_idle(&self) -> bool {
         !self.is_closed_or_offline() && self.leadership.idle_timers().is_idle()
@@ -254,48 +269,54 @@ impl Partition {
     /// release. Returns whether a flush is due.
     fn step_inbox(self: &Arc<Self>) -> bool {
         let replication = &self.replication;
-        let mut is_flush_due = false;
-        if replication.has_input()
-            && let Some(mut replica) = self.try_lock_replica()
-        {
-            if self.is_closed() {
-                self.clear_inbox();
-                replication.tick_pending.store(false, Ordering::SeqCst);
-                return false;
-            }
-            let end = self.reader.end_offset();
-            let is_tick = replication.tick_pending.swap(false, Ordering::SeqCst);
-            if is_tick {
-                _ = replica.tick();
-            }
-            while let Some((message, arrived_ms)) = replication.pop_inbox() {
-                _ = replica.step(message, arrived_ms);
-            }
-            // The metadata's replica has to stop answering while its disk is full, which only the ordinary path checks.
-            if is_tick && !self.is_metadata() {
-                replica.suspend_if_idle();
-            }
-            self.unflushed
-                .fetch_add((self.reader.end_offset() - end).max(0) as u64, Ordering::Relaxed);
-            let (has_failed, needs_flush) = (replica.role() == Role::Down, self.is_flush_due(&replica));
-            drop(replica);
-            if is_tick {
-                self.tick_reads();
-            }
-            self.replication.in_sync.progress.notify_waiters();
-            if has_failed {
-                self.announce_failure();
-                return false;
-            }
-            is_flush_due = needs_flush;
-            self.log_leader_change();
-            if self.known_leader().is_some() {
-                self.prior_count.store(NOT_NEWLY_CREATED, Ordering::Release);
-            }
-            self.announce_commit();
-            self.announce_leadership();
-            self.announce_writable();
+        let Some(replica) = replication.has_input().then(|| self.try_lock_replica()).flatten() else {
+            return false;
+        };
+        let is_tick = replication.tick_pending.swap(false, Ordering::SeqCst);
+        self.step_messages(replica, is_tick, std::iter::from_fn(|| replication.pop_inbox()))
+    }
+
+    /// Steps a tick and messages with their arrival times, and announces the results. Returns whether a flush is due.
+    fn step_messages(
+        &self,
+        mut replica: ReplicaGuard<'_>,
+        is_tick: bool,
+        messages: impl Iterator<Item = (PeerMessage, i64)>,
+    ) -> bool {
+        if self.is_closed() {
+            messages.for_each(drop);
+            return false;
         }
+        let end = self.reader.end_offset();
+        if is_tick {
+            _ = replica.tick();
+        }
+        for (message, arrived_ms) in messages {
+            _ = replica.step(message, arrived_ms);
+        }
+        // The metadata's replica has to stop answering while its disk is full, which only the ordinary path checks.
+        if is_tick && !self.is_metadata() {
+            replica.suspend_if_idle();
+        }
+        self.unflushed
+            .fetch_add((self.reader.end_offset() - end).max(0) as u64, Ordering::Relaxed);
+        let (has_failed, is_flush_due) = (replica.role() == Role::Down, self.is_flush_due(&replica));
+        drop(replica);
+        if is_tick {
+            self.tick_reads();
+        }
+        self.replication.in_sync.progress.notify_waiters();
+        if has_failed {
+            self.announce_failure();
+            return false;
+        }
+        self.log_leader_change();
+        if self.known_leader().is_some() {
+            self.prior_count.store(NOT_NEWLY_CREATED, Ordering::Release);
+        }
+        self.announce_commit();
+        self.announce_leadership();
+        self.announce_writable();
         is_flush_due
     }
 

@@ -102,6 +102,9 @@ impl Partition {
         drop(replica);
         // No file is created in an offline directory, and waiting for a thread that is stuck there could block forever.
         if !self.dir().is_offline() {
+            if let Err(error) = self.reader.close_tail() {
+                tracing::warn!(partition = %self, %error, "cannot write the last batches of a closed partition; the write-ahead ring keeps them");
+            }
             self.reader.files().release_directory();
         }
         self.announce_failure();

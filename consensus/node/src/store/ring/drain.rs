@@ -1,33 +1,38 @@
-//! The background work of a ring: writeback and drains.
+//! The background work of a ring: writing tails to their segments, and drains.
 //!
-//! Invariant: a pin is removed only after a later sync of its segment has succeeded, and no sync of that log has
-//! failed. After a failure the ring fills up and is no longer used, and the next startup restores the segment from it.
+//! A drain proceeds in steps of a few partitions, each of which is a flush pass. Tails that are due are written in between.
+//!
+//! Invariant: a pin is removed only after its tail was written and a later sync of its segment has succeeded, and no sync of that log
+//! has failed. After a failure the ring fills up and is no longer used, and the next startup restores the segment from it.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use storage::journal::GroupId;
 use storage::planted::Bug;
 use storage::ring::Ring;
 
-use super::State;
 use super::pins::Pin;
-use super::policy::DRAIN_AFTER_MS;
-use super::writeback::BURST_END_GAP_MS;
+use super::{State, policy};
 use crate::store::flush::{FlushPass, Flusher, PendingFlush, abort_on_panic};
 use crate::store::partition::Partition;
 
-/// How often deferred writeback continues if no frame is written.
-const WRITEBACK_INTERVAL_MS: u64 = 5;
+/// A drain that has begun.
+pub(super) struct DrainProgress {
+    /// The partitions for its further steps.
+    left: Vec<GroupId>,
+    began_ms: u64,
+}
 
-/// The extra state of a flush pass that drains the ring.
+/// The extra state of a flush pass that is a step of a drain.
 pub(crate) struct Drain {
     ring: Arc<Ring>,
     /// The ring's head before the flushes were taken.
     head: u64,
     /// The pins of closed or failed partitions, and whether their segments are synced.
     orphans: Vec<(GroupId, Pin, bool)>,
+    /// The drain is behind, so its segments are synced together.
+    pub(crate) is_urgent: bool,
 }
 
 impl Drain {
@@ -37,54 +42,53 @@ impl Drain {
         }
     }
 
-    /// Unpins the synced partitions, and frees the ring up to the oldest remaining pin.
+    /// Unpins the synced partitions. The last step frees the ring up to the oldest remaining pin.
     pub(crate) fn end<'a>(self, flusher: &Flusher, synced: impl Iterator<Item = &'a Arc<Partition>>) {
-        let (dir, Drain { ring, head, orphans }) = (&flusher.dir, self);
+        let (dir, Drain { ring, head, orphans, .. }) = (&flusher.dir, self);
         let mut state = dir.ring.state.lock();
-        assert!(
-            state.pins.len() == 0 || state.ring().is_some_and(|active| Arc::ptr_eq(active, &ring)),
-            "the drain of one ring is about to remove the pins of another"
-        );
         synced.for_each(|it| state.pins.unpin_below(it.id, Arc::as_ptr(it), head));
         for (group, pin, is_synced) in orphans {
             if is_synced || Bug::RingFreedAfterFailedSync.is_planted() {
                 state.pins.unpin_below(group, pin.partition.as_ptr(), head);
             }
         }
+        if state.drain.take_if(|drain| drain.left.is_empty()).is_none() {
+            state.is_in_step = false;
+            return;
+        }
         let oldest = state.pins.oldest();
         let tail = oldest.unwrap_or_else(|| ring.head());
         if oldest.is_some() {
-            let later = flusher.context.clock.monotonic_ms() + DRAIN_AFTER_MS;
-            state.drain_at_ms.get_or_insert(later);
+            let now_ms = flusher.context.clock.monotonic_ms();
+            state.undrained_since_ms.get_or_insert(now_ms);
         }
+        let is_idle = state.undrained_since_ms.is_none();
         drop(state);
-        if let Err(error) = dir.track_io(|| ring.free_below(tail)) {
-            tracing::error!(dir = %dir.path.display(), %error, "cannot write the write-ahead ring; syncing segments directly until a restart");
+        dir.ring.tails.shrink(is_idle);
+        flusher.log_ring_failure(dir.track_io(|| ring.free_below(tail)));
+        if ring.has_failed() {
+            flusher.remove_ring();
         }
-        match ring.has_failed() {
-            true => flusher.remove_ring(),
-            false => flusher.switch_ring(),
-        }
-        dir.ring.state.lock().is_draining = false;
+        dir.ring.state.lock().is_in_step = false;
     }
 }
 
 impl State {
-    /// When the ring's thread must next wake up, if ever.
-    fn next_work_ms(&mut self, now_ms: u64) -> Option<u64> {
-        let headroom = self.headroom();
-        if self.ring_to_create().is_some()
-            || self.resize_target(now_ms).is_some()
-            || self.backlog.is_due(now_ms, headroom)
-        {
-            return Some(now_ms);
+    /// When the next drain is due, if ever.
+    pub(super) fn drain_due_ms(&self) -> Option<u64> {
+        let (since_ms, ring) = (self.undrained_since_ms?, self.ring()?);
+        match policy::is_drain_due(ring.head() - self.drained_at, ring.size()) {
+            true => Some(0),
+            false => Some(since_ms + policy::drain_delay_ms(self.pins.len())),
         }
-        if self.backlog.delays_drain(now_ms, headroom) {
-            return Some(now_ms + WRITEBACK_INTERVAL_MS);
+    }
+
+    /// When the ring's thread has work next, if ever.
+    fn next_work_ms(&self) -> Option<u64> {
+        match self.ring_to_create().is_some() || !self.due_tails.is_empty() || self.drain.is_some() {
+            true => Some(0),
+            false => self.drain_due_ms(),
         }
-        let largest = self.ring()?.size().max(self.sizing.target_size(now_ms));
-        self.drain_at_ms
-            .or((largest > self.sizing.min).then_some(now_ms + BURST_END_GAP_MS))
     }
 }
 
@@ -104,7 +108,7 @@ impl Flusher {
         let mut state = ring.state.lock();
         while !state.is_stopped {
             let now_ms = self.context.clock.monotonic_ms();
-            match state.next_work_ms(now_ms) {
+            match state.next_work_ms() {
                 Some(due_ms) if due_ms <= now_ms => break,
                 Some(due_ms) => {
                     _ = ring
@@ -119,7 +123,10 @@ impl Flusher {
 
     /// Creates and drains write-ahead rings as needed, for a node without background threads.
     pub fn maintain_rings(&self) {
-        self.all_flushers().for_each(Flusher::maintain_ring);
+        for flusher in self.all_flushers() {
+            flusher.maintain_ring();
+            flusher.finish_drain();
+        }
     }
 
     fn maintain_ring(&self) {
@@ -128,42 +135,58 @@ impl Flusher {
         }
     }
 
-    /// The first phase of [`Flusher::maintain_rings`] for this directory: starts a drain if one is due. Continue as after
-    /// [`Flusher::begin`].
+    /// The first phase of [`Flusher::maintain_rings`] for this directory: writes the tails that are due, and starts a step of a drain
+    /// if one is due. Continue as after [`Flusher::begin`].
     pub fn begin_drain(&self) -> Option<FlushPass> {
         self.create_ring();
-        self.resize_ring();
-        self.begin_due_drain()
+        self.write_due_tails();
+        self.begin_drain_due_by(self.context.clock.monotonic_ms());
+        self.begin_drain_step(false)
     }
 
-    /// Starts the writeback that is due. Then starts a drain, if one is due and the writeback backlog is small.
-    pub(super) fn begin_due_drain(&self) -> Option<FlushPass> {
-        let (dir, now_ms) = (&self.dir, self.context.clock.monotonic_ms());
-        let mut state = dir.ring.state.lock();
-        let headroom = state.headroom();
-        let due = state.backlog.take_due(now_ms, headroom).into_iter();
-        let due: Vec<_> = due
-            .filter_map(|(group, left)| Some((state.pins.batches_of(group)?, left)))
-            .collect();
-        let is_delayed = state.backlog.delays_drain(now_ms, headroom);
+    fn write_due_tails(&self) {
+        let due = std::mem::take(&mut self.dir.ring.state.lock().due_tails);
+        for (batches, bytes) in due {
+            self.dir.track_io(|| {
+                batches.write_earlier_batches();
+                if bytes >= storage::knob("WB", policy::MIN_WRITEBACK_BYTES) {
+                    batches.start_writeback();
+                }
+            });
+        }
+    }
+
+    fn begin_drain_due_by(&self, due_ms: u64) {
+        let dir = &self.dir;
+        let state = dir.ring.state.lock();
+        let is_due = state.drain.is_none() && !state.is_in_step && state.drain_due_ms().is_some_and(|it| it <= due_ms);
+        let Some(ring) = state.ring().filter(|_| is_due).cloned() else {
+            return;
+        };
         drop(state);
-        for (batches, left) in due {
-            dir.ring.counters.writebacks.fetch_add(1, Ordering::Relaxed);
-            dir.track_io(|| batches.start_writeback(left));
-        }
-        (!is_delayed).then(|| self.begin_drain_due_by(now_ms))?
+        self.log_ring_failure(dir.track_io(|| ring.rewind_if_mostly_free()));
+        let mut state = dir.ring.state.lock();
+        let (left, began_ms) = (state.pins.groups(), self.context.clock.monotonic_ms());
+        (state.drained_at, state.undrained_since_ms) = (ring.head(), None);
+        state.drain = Some(DrainProgress { left, began_ms });
     }
 
-    fn begin_drain_due_by(&self, now_ms: u64) -> Option<FlushPass> {
+    fn begin_drain_step(&self, is_last: bool) -> Option<FlushPass> {
         let mut state = self.dir.ring.state.lock();
-        if state.is_draining {
-            return None;
-        }
-        state.drain_at_ms.take_if(|due_ms| *due_ms <= now_ms)?;
-        let ring = state.ring()?.clone();
-        let (head, pins) = (ring.head(), state.pins.all());
-        (state.is_draining, state.drained_at) = (true, head);
-        state.backlog.clear();
+        let ring = state.ring().filter(|_| !state.is_in_step)?.clone();
+        let (head, drained_at) = (ring.head(), state.drained_at);
+        let drain = state.drain.as_mut()?;
+        let elapsed_ms = self.context.clock.monotonic_ms() - drain.began_ms;
+        let is_urgent = is_last || policy::is_drain_behind(head - drained_at, ring.size(), elapsed_ms);
+        let kept = match is_urgent {
+            true => 0,
+            false => drain.left.len().saturating_sub(policy::SEGMENTS_PER_STEP),
+        };
+        let groups = drain.left.split_off(kept).into_iter();
+        let pins: Vec<_> = groups
+            .filter_map(|group| Some((group, state.pins.get(group)?.clone())))
+            .collect();
+        state.is_in_step = true;
         drop(state);
         if Bug::RingFreedBeforeSync.is_planted() {
             _ = ring.free_below(head);
@@ -174,30 +197,54 @@ impl Flusher {
             match pin.partition.upgrade() {
                 // A running pass is syncing this partition and will unpin it.
                 Some(partition) if !partition.begin_segment_sync() => {}
-                Some(partition) => {
-                    let flush = partition.take_drain_flush();
-                    if flush.is_none() && partition.is_failed() {
+                Some(partition) => match self.dir.track_io(|| partition.take_drain_flush()) {
+                    Ok(flush) if flush.is_some() || !partition.is_failed() => {
+                        flushes.push(PendingFlush::new(partition, flush))
+                    }
+                    Ok(_) => {
                         partition.end_segment_sync();
                         orphans.push((group, pin, false));
-                    } else {
-                        flushes.push(PendingFlush::new(partition, flush));
                     }
-                }
+                    Err(_) if Bug::RingFreedWithUnwrittenTail.is_planted() => {
+                        flushes.push(PendingFlush::new(partition, None))
+                    }
+                    // The next drain retries.
+                    Err(_) => self.end_drain_of(&partition),
+                },
                 None => orphans.push((group, pin, false)),
             }
         }
-        Some(FlushPass::for_drain(flushes, failures, Drain { ring, head, orphans }))
+        let drain = Drain {
+            ring,
+            head,
+            orphans,
+            is_urgent,
+        };
+        Some(FlushPass::for_drain(flushes, failures, drain))
+    }
+
+    /// Runs the remaining steps of a drain that has begun.
+    fn finish_drain(&self) {
+        if let Some(pass) = self.begin_drain_step(true) {
+            self.finish_pass(pass);
+        }
     }
 
     /// Drains and removes the ring at a clean shutdown, after the last pass. Returns `false` if some batches are still
     /// durable only in the ring.
     pub(crate) fn close_ring(&self) -> bool {
         if !self.dir.is_offline() {
-            if let Some(pass) = self.begin_drain_due_by(u64::MAX) {
-                self.finish_pass(pass);
-            }
+            self.finish_drain();
+            self.begin_drain_due_by(u64::MAX);
+            self.finish_drain();
             self.remove_ring();
         }
         self.dir.ring.state.lock().pins.len() == 0
+    }
+
+    pub(super) fn log_ring_failure(&self, written: std::io::Result<()>) {
+        if let Err(error) = written {
+            tracing::error!(dir = %self.dir.path.display(), %error, "cannot write the write-ahead ring; syncing segments directly until a restart");
+        }
     }
 }

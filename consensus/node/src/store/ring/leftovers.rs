@@ -89,8 +89,7 @@ fn read_ring(dir: &LogDir, id: Uuid, stop: StopKind) -> io::Result<LeftoverRing>
         Err(error) => return Err(io::Error::new(error.kind(), format!("{file}: {error}"))),
     };
     match problem {
-        // Without a reboot nothing is lost, because the page cache still has the segments' data.
-        Some(problem) if stop != StopKind::Rebooted || name.is_salvaged || Bug::RingLossIgnored.is_planted() => {
+        Some(problem) if stop == StopKind::Clean || name.is_salvaged || Bug::RingLossIgnored.is_planted() => {
             tracing::warn!("{problem}; starting without the lost part")
         }
         Some(problem) => return Err(io::Error::new(io::ErrorKind::InvalidData, RingDataLoss(problem))),
@@ -102,7 +101,7 @@ fn read_ring(dir: &LogDir, id: Uuid, stop: StopKind) -> io::Result<LeftoverRing>
 /// Acknowledged batches of unknown partitions may be lost.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{0}, so records acknowledged just before the machine stopped may be lost: restore the data directory from a backup, or \
+    "{0}, so records acknowledged just before the crash may be lost: restore the data directory from a backup, or \
      accept the loss with `weir log repair --accept-loss`"
 )]
 pub(crate) struct RingDataLoss(pub(crate) String);

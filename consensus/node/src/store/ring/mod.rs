@@ -1,14 +1,14 @@
 //! The write-ahead ring of a log directory: when it is created, which flushes use it, and when its space is freed.
 //!
-//! [`storage::ring`] has the file. A flush pass writes small appends there ([`write`]), which pins their partitions. A *drain* syncs the
-//! segments of the pinned partitions in the background, and frees the ring up to the oldest pin that is left ([`drain`]). Most of
-//! their bytes were sent to the device before ([`writeback`]). What an earlier run has left is read at the start ([`leftovers`]).
-//! After large bursts ([`sizing`]) a larger ring replaces it ([`mod@file`]).
+//! [`storage::ring`] has the file. A flush pass writes small appends there ([`write`]), which pins their partitions. Until they are
+//! written to their segments in larger pieces, those batches are in the logs' tails. A *drain* syncs the segments of the pinned
+//! partitions, and frees the ring up to the oldest pin that is left. Both happen in the background ([`drain`]). What an earlier run has
+//! left is read at the start ([`leftovers`]).
 //!
 //! Durability order:
 //! - the file and its directory entry, then its line in `weir.meta`, then the first frame;
 //! - a frame, before its batches count as durable;
-//! - a segment, then the frame that frees its batches, before their blocks are overwritten;
+//! - a tail, then its segment, then the frame that frees its batches, before their blocks are overwritten;
 //! - all segments, then the removal of the line in `weir.meta`, before the file is removed.
 
 mod drain;
@@ -18,11 +18,9 @@ pub(crate) mod marker;
 pub(crate) mod offline;
 mod pins;
 mod policy;
-mod sizing;
 #[cfg(test)]
 mod tests;
 mod write;
-mod writeback;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -30,6 +28,8 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 use storage::journal::GroupId;
+use storage::log::{AppendedRange, TailMemory};
+use storage::memory::Budget;
 use storage::ring::Ring;
 use uuid::Uuid;
 
@@ -37,11 +37,9 @@ pub(crate) use drain::Drain;
 pub(crate) use write::RingWrite;
 
 use crate::store::dirs::{Dirs, LogDir};
+use drain::DrainProgress;
 use leftovers::LeftoverRing;
 use pins::Pins;
-use policy::PassSizeAverage;
-use sizing::Sizing;
-use writeback::Backlog;
 
 /// A pass whose syncs take longer than this would be faster with a ring.
 const SLOW_SYNC_THRESHOLD: Duration = Duration::from_micros(50);
@@ -53,6 +51,8 @@ const SLOW_PASSES_BEFORE_RING: u32 = 64;
 pub struct RingSettings {
     /// The size of each ring (`weir.log.ring.bytes`); 0 disables rings.
     pub bytes: u64,
+    /// The memory for the tails of all directories.
+    pub tail_bytes: usize,
     /// Random, and new at each start. The rings' ids are derived from it.
     pub seed: Uuid,
     /// Create the ring even if no sync has been slow.
@@ -64,6 +64,7 @@ impl RingSettings {
     pub fn on_demand(bytes: u64) -> Self {
         RingSettings {
             bytes,
+            tail_bytes: Budget::Tails.bytes(),
             seed: Uuid::new_v4(),
             is_eager: false,
         }
@@ -81,8 +82,6 @@ pub struct RingCounters {
     pub bypassed: AtomicU64,
     /// Passes that synced segments because the ring was full.
     pub refused: AtomicU64,
-    /// Writebacks of a segment that were started before its drain.
-    pub writebacks: AtomicU64,
 }
 
 /// A directory's write-ahead ring state, which exists even while there is no ring file.
@@ -93,6 +92,8 @@ pub(crate) struct DirRing {
     changed: Condvar,
     /// Whether the phase is `Active`, to be read without the lock.
     is_active: AtomicBool,
+    /// For the tails of the directory's logs. It has no room unless the ring is active.
+    pub(crate) tails: Arc<TailMemory>,
     counters: RingCounters,
     leftovers: Mutex<Vec<LeftoverRing>>,
 }
@@ -101,18 +102,18 @@ pub(crate) struct DirRing {
 struct State {
     phase: RingPhase,
     pins: Pins,
-    pass_sizes: PassSizeAverage,
-    backlog: Backlog,
-    sizing: Sizing,
-    /// What follows once the active ring is drained: a larger ring, or the creation of a small one.
-    successor: Option<RingPhase>,
-    /// The id of the newest file, even if creating it failed.
-    last_id: Uuid,
-    /// When the next drain is due, on the monotonic clock; `None` if there is nothing to free.
-    drain_at_ms: Option<u64>,
+    /// The directory's share of the memory for tails.
+    tail_bytes: usize,
+    /// The tails that are due to be written: the batches that stay, and how many bytes precede them.
+    due_tails: Vec<(AppendedRange, u64)>,
+    /// Since when the ring has had something to free that no drain covers, on the monotonic clock.
+    undrained_since_ms: Option<u64>,
     /// The ring's head when the last drain began.
     drained_at: u64,
-    is_draining: bool,
+    /// The drain that has begun.
+    drain: Option<DrainProgress>,
+    /// One of its steps is running.
+    is_in_step: bool,
     is_stopped: bool,
 }
 
@@ -136,12 +137,6 @@ impl State {
             RingPhase::Active(ring) => Some(ring),
             _ => None,
         }
-    }
-
-    /// The bytes that the ring can take before a drain must begin. The last quarter is for what arrives during that drain.
-    fn headroom(&self) -> u64 {
-        let ring = self.ring().filter(|_| self.successor.is_none());
-        ring.map_or(0, |it| (it.size() / 4 * 3).saturating_sub(it.used()))
     }
 
     /// The id and size of the ring to create now, if any.
@@ -187,8 +182,9 @@ impl DirRing {
         self.leftovers.lock().iter_mut().for_each(|it| it.release(group));
     }
 
-    pub(crate) fn set_free_bytes(&self, bytes: u64) {
-        self.state.lock().sizing.free = Some(bytes);
+    /// The disk space that the tails and the ring are going to take.
+    pub(crate) fn committed_space(&self) -> u64 {
+        self.tails.used() as u64 + self.state.lock().ring().map_or(0, |ring| ring.unallocated())
     }
 
     /// Stops the ring's background thread.
@@ -210,16 +206,11 @@ impl LogDir {
 }
 
 impl Dirs {
-    pub(crate) fn set_max_ring_bytes(&self, total_bytes: u64) {
-        // Round down to a power of two, so that the size and its halves are multiples of the block size.
-        let each = 1 << (total_bytes / self.all().len() as u64).max(1).ilog2();
-        self.online().for_each(|dir| dir.ring.state.lock().sizing.max = each);
-    }
-
     pub(crate) fn enable_rings(&self, settings: RingSettings) {
         for dir in self.online().filter(|_| settings.bytes > 0) {
             let mut state = dir.ring.state.lock();
             assert!(matches!(state.phase, RingPhase::Off), "rings are set up once");
+            state.tail_bytes = settings.tail_bytes / self.online().count();
             state.phase = RingPhase::Waiting {
                 id: Uuid::from_u128(settings.seed.as_u128() ^ dir.index as u128),
                 bytes: settings.bytes,

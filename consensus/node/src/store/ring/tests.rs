@@ -1,7 +1,6 @@
 //! A node without threads, whose batches are durable only in its ring.
 
 mod full_disk;
-mod resize;
 mod stale;
 mod strays;
 
@@ -70,7 +69,8 @@ impl Fixture {
         node.use_rings(RingSettings {
             bytes,
             seed: Uuid::new_v4(),
-            is_eager: true,
+            tail_bytes: 1 << 20,
+ is_eager: true,
         });
         node.flusher().maintain_rings();
         Ok(Fixture { node, disk, clock })

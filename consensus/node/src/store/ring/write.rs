@@ -6,10 +6,9 @@ use std::sync::atomic::Ordering;
 use consensus::RingFlush;
 use storage::ring::{ENTRY_HEADER_LEN, Reservation, Ring};
 
-use super::DirRing;
-use super::policy::{DRAIN_AFTER_MS, DRAIN_THRESHOLD_DIVISOR};
+use super::{DirRing, policy};
 use crate::store::dirs::LogDir;
-use crate::store::flush::FlushCounters;
+use crate::store::flush::Flusher;
 use crate::store::partition::Partition;
 
 type Entries = Vec<(Arc<Partition>, RingFlush)>;
@@ -21,6 +20,8 @@ pub(crate) struct RingWrite {
     entries: Entries,
     /// For each entry, whether it is durable.
     are_durable: Vec<bool>,
+    /// The partitions that did not fit, and wait for the next frame.
+    postponed: Vec<Arc<Partition>>,
 }
 
 impl RingWrite {
@@ -38,19 +39,27 @@ impl RingWrite {
         });
         // The segments of pinned partitions stay open until they are synced.
         let max_pins = dir.disk.max_dirty_files() / 2;
-        let Some((ring, reservation)) = dir.ring.reserve(&entries, max_pins, now_ms) else {
+        let Some((ring, reservation, count)) = dir.ring.reserve(&entries, max_pins, now_ms) else {
             partitions.extend(entries.into_iter().map(|(partition, _)| partition));
             return None;
         };
+        let postponed = entries.drain(count..).map(|(partition, _)| partition).collect();
         Some(RingWrite {
             ring,
+            postponed,
             reservation: Some(reservation),
             are_durable: vec![false; entries.len()],
             entries,
         })
     }
 
-    pub(crate) fn write(&mut self, dir: &LogDir, counters: &FlushCounters) {
+    /// The partitions that must come first in the next pass.
+    pub(crate) fn take_postponed(&mut self) -> Vec<Arc<Partition>> {
+        std::mem::take(&mut self.postponed)
+    }
+
+    pub(crate) fn write(&mut self, flusher: &Flusher) {
+        let (dir, counters) = (&flusher.dir, flusher.counters());
         let Some(reservation) = self.reservation.take() else {
             return;
         };
@@ -67,11 +76,11 @@ impl RingWrite {
                     .is_ok();
             }
         });
-        if let Err(error) = written {
+        if written.is_err() {
             counters.failures.fetch_add(1, Ordering::Relaxed);
-            tracing::error!(dir = %dir.path.display(), %error, "cannot write the write-ahead ring; syncing segments directly until a restart");
             self.are_durable.fill(false);
         }
+        flusher.log_ring_failure(written);
     }
 
     /// After the write, splits off the chosen partitions to report to them separately. `None` if there are none.
@@ -86,6 +95,7 @@ impl RingWrite {
         (!entries.is_empty()).then(|| RingWrite {
             ring: self.ring.clone(),
             reservation: None,
+            postponed: Vec::new(),
             entries,
             are_durable,
         })
@@ -105,49 +115,47 @@ impl RingWrite {
 }
 
 impl DirRing {
-    /// Reserves a frame, and pins the partitions, unless their segments are to be synced instead.
-    fn reserve(&self, entries: &Entries, max_pins: usize, now_ms: u64) -> Option<(Arc<Ring>, Reservation)> {
-        let bytes_of = |(_, flush): &(_, RingFlush)| ENTRY_HEADER_LEN as u64 + flush.batches.bytes();
-        let bytes = entries.iter().map(bytes_of).reduce(|sum, bytes| sum + bytes)?;
+    /// Reserves a frame for as many of the first entries as fit, and pins their partitions. `None` if the segments of all are to be
+    /// synced instead.
+    fn reserve(&self, entries: &Entries, max_pins: usize, now_ms: u64) -> Option<(Arc<Ring>, Reservation, usize)> {
+        let sizes = entries.iter().map(|(_, it)| ENTRY_HEADER_LEN as u64 + it.batches.bytes());
+        let total = sizes.clone().reduce(|sum, bytes| sum + bytes)?;
         let mut state = self.state.lock();
-        let ring = state.ring().filter(|_| state.successor.is_none())?.clone();
-        let backlog = state.backlog.total;
-        if !state
-            .pass_sizes
-            .should_use_ring(bytes, entries.len(), ring.size(), backlog)
-        {
+        let ring = state.ring()?.clone();
+        let (mut count, mut bytes) = (0, 0);
+        for size in sizes {
+            if bytes + size > ring.max_entry_bytes() {
+                break;
+            }
+            (count, bytes) = (count + 1, bytes + size);
+        }
+        if count == 0 || total >= entries.len() as u64 * storage::knob("DIRECT", policy::DIRECT_BYTES_PER_PARTITION) {
             self.counters.bypassed.fetch_add(1, Ordering::Relaxed);
             return None;
         }
-        let new_pins = entries.iter().filter(|(it, _)| !state.pins.contains(it.id)).count();
-        let may_pin = state.pins.len() + new_pins <= max_pins && entries.iter().all(|(it, _)| state.pins.can_pin(it));
-        let reservation = may_pin.then(|| ring.reserve(bytes as usize)).flatten();
-        let mut drain_at_ms = now_ms + DRAIN_AFTER_MS;
-        if let Some(reservation) = &reservation {
-            for (partition, flush) in entries {
-                state.pins.add(partition, &flush.batches, reservation.position());
-                state.backlog.add(partition.id, flush.batches.bytes(), now_ms);
-            }
-            state.sizing.record_write(bytes, now_ms);
-            if reservation.position() + reservation.bytes() - state.drained_at >= ring.size() / DRAIN_THRESHOLD_DIVISOR
-            {
-                drain_at_ms = now_ms;
-            }
-        } else {
-            self.counters.refused.fetch_add(1, Ordering::Relaxed);
-        }
-        if state.drain_at_ms.is_none_or(|known| drain_at_ms < known) {
-            state.drain_at_ms = Some(drain_at_ms);
+        let entries = &entries[..count];
+        let may_pin = state.pins.can_pin(entries.iter().map(|(it, _)| it), max_pins);
+        if state.undrained_since_ms.is_none() {
+            state.undrained_since_ms = Some(now_ms);
             self.changed.notify_one();
         }
-        Some((ring, reservation?))
+        let Some(reservation) = may_pin.then(|| ring.reserve(bytes as usize)).flatten() else {
+            self.counters.refused.fetch_add(1, Ordering::Relaxed);
+            return None;
+        };
+        let piece_bytes = policy::piece_bytes(state.tail_bytes, state.pins.len());
+        for (partition, RingFlush { batches, .. }) in entries {
+            if let Some(piece) = state.pins.add(partition, batches, reservation.position(), piece_bytes) {
+                state.due_tails.push((batches.clone(), piece));
+            }
+        }
+        Some((ring, reservation, count))
     }
 
     /// Called after a frame's batches are acknowledged, when the device is free until the clients' next requests.
-    pub(crate) fn wake_for_writeback(&self, now_ms: u64) {
-        let mut state = self.state.lock();
-        let headroom = state.headroom();
-        if state.backlog.is_due(now_ms, headroom) {
+    pub(crate) fn wake_if_work_is_due(&self) {
+        let state = self.state.lock();
+        if !state.due_tails.is_empty() || state.drain_due_ms() == Some(0) {
             self.changed.notify_one();
         }
     }
@@ -163,7 +171,6 @@ impl DirRing {
                     "{partition} is being unpinned outside its flush, so the ring may have newer batches"
                 );
                 state.pins.unpin_below(partition.id, Arc::as_ptr(partition), u64::MAX);
-                state.backlog.remove(partition.id);
             }
         }
     }

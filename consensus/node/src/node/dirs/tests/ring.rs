@@ -19,7 +19,8 @@ fn ring_replay_after_moves_does_not_duplicate_batches() {
         node.use_rings(RingSettings {
             bytes: 1 << 16,
             seed: Uuid::from_u128(1 << 64),
-            is_eager: true,
+            tail_bytes: 1 << 20,
+ is_eager: true,
         });
         node.flusher().maintain_rings();
         let partition = |node: &Node| node.topics().partition("t", 0).unwrap();

@@ -109,26 +109,6 @@ fn passes_stop_overlapping_after_the_slow_one() {
 }
 
 #[test]
-fn passes_overlap_if_cpu_cost_reaches_ring_write_time() {
-    for (threads, ring_write_us, expected) in [
-        (2, 50, vec![1]),
-        (4, 50, vec![1, 16, 16]),
-        (4, 400, vec![1, 80]),
-        (4, 0, vec![1]),
-    ] {
-        let (mut state, now, mut passes) = (State::default(), Instant::now(), Vec::new());
-        (state.threads, state.delay.sync_time) = (threads, ring_write_us * MICROSECOND);
-        for partition in 0..100 {
-            let wakes = state.push(partition, Urgency::WhenAwaited, now) | state.expedite();
-            if wakes && let NextStep::Pass(partitions) = state.next_step(now) {
-                passes.push(partitions.len());
-            }
-        }
-        assert_eq!(passes, expected);
-    }
-}
-
-#[test]
 fn waiter_flushes_inline_after_enough_fast_passes() {
     let (mut state, now) = after_fast_passes(FAST_PASSES_BEFORE_INLINE - 1);
     state.push(1, Urgency::WhenAwaited, now);
