@@ -134,8 +134,13 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 /// As Kafka does, merges duplicate topics at their first position, keeps the last entry of a duplicate partition, and
 /// drops topics without partitions.
 fn deduplicate(topics: &mut Vec<ProduceTopic>) {
+    let is_distinct = |topic: &ProduceTopic| {
+        let mut indexes: Vec<_> = topic.partitions.iter().map(|it| it.index).collect();
+        indexes.sort_unstable();
+        !indexes.is_empty() && indexes.is_sorted_by(|a, b| a < b)
+    };
     if let [topic] = topics.as_slice()
-        && topic.partitions.len() == 1
+        && (topic.partitions.len() == 1 || is_distinct(topic))
     {
         return;
     }
