@@ -51,7 +51,8 @@ impl Admin {
     }
 
     pub(super) fn send(&mut self, request: &Request) -> Result<(), Problem> {
-        self.stream.write_all(&[request.head(), &*request.payload].concat())?;
+        self.stream
+            .write_all(&[request.head(), &request.payload[..]].concat())?;
         Ok(())
     }
 

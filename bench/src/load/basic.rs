@@ -1,7 +1,7 @@
 //! The basic commands: create or delete a topic, produce, and fetch.
 
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use serde::Serialize;
 use storage::compression::Codec;
@@ -12,6 +12,9 @@ use super::layout::Layout;
 use super::measure::{Report, Span};
 use super::plan::{FetchLoad, Leader, ProduceLoad};
 use super::stream::Tls;
+
+/// How long a load waits for leadership to move to the preferred replicas.
+const PREFERRED_LEADERS_WAIT: Duration = Duration::from_secs(5);
 
 /// The broker and topic under test.
 #[derive(Debug, Clone, clap::Args)]
@@ -30,6 +33,26 @@ pub(super) struct Target {
 impl Target {
     fn leaders(&self) -> Result<Vec<Leader>, Problem> {
         self.leaders_in(&Layout::fetch(&mut Admin::connect(&self.server)?, &self.topic)?)
+    }
+
+    /// Returns the leaders with their partitions' end offsets, for a load that cannot follow a change of leader.
+    pub(super) fn await_leaders(&self) -> Result<Vec<Leader>, Problem> {
+        let (mut admin, began) = (Admin::connect(&self.server)?, Instant::now());
+        let is_settled = |layout: &Layout| layout.has_preferred_leaders() || began.elapsed() > PREFERRED_LEADERS_WAIT;
+        retry_refused(|| {
+            let layout = Layout::wait_until(&mut admin, &self.topic, "the leaders did not settle", is_settled)?;
+            self.leaders_with_end_offsets(&layout)
+        })
+    }
+
+    fn leaders_with_end_offsets(&self, layout: &Layout) -> Result<Vec<Leader>, Problem> {
+        let mut leaders = self.leaders_in(layout)?;
+        for leader in &mut leaders {
+            let led: Vec<i32> = leader.partitions.iter().map(|(partition, _)| *partition).collect();
+            let ends = Admin::connect(&leader.server)?.end_offsets(&self.topic, &led)?;
+            leader.partitions = led.into_iter().zip(ends).collect();
+        }
+        Ok(leaders)
     }
 
     /// Returns the partition leaders. A single broker is contacted at the given address, whatever it advertises.
@@ -104,11 +127,7 @@ impl CreateTopicOptions {
         // Each attempt looks up the leaders again, because leadership moves to the preferred replicas meanwhile.
         retry_refused(|| {
             let layout = Layout::await_in_sync(&mut admin, topic, *partitions)?;
-            for leader in self.target.leaders_in(&layout)? {
-                let led: Vec<i32> = leader.partitions.iter().map(|(partition, _)| *partition).collect();
-                Admin::connect(&leader.server)?.end_offsets(topic, &led)?;
-            }
-            Ok(())
+            self.target.leaders_with_end_offsets(&layout)
         })?;
         let seconds = began.elapsed().as_secs_f64();
         Ok(Elapsed { seconds })

@@ -69,8 +69,11 @@ impl Connection {
         self.due.len() < self.max_in_flight
     }
 
-    /// Queues a request that was scheduled for `due`.
+    /// Queues this connection's request, if any, of a send that was scheduled for `due`.
     pub(super) fn enqueue(&mut self, due: Instant) {
+        if !self.workload.prepare_send() {
+            return;
+        }
         self.correlation = self.correlation.wrapping_add(1);
         let request = self.workload.next_request(self.correlation, due);
         self.due.push_back(due);

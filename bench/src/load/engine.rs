@@ -4,6 +4,7 @@
 //! are scheduled at fixed times regardless of responses, and latency is measured from the scheduled time.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicI16, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -21,12 +22,16 @@ pub(super) const POLL_TIMEOUT: Duration = Duration::from_millis(20);
 /// Maximum number of overdue requests. Beyond it, the rate is far too high for the broker and the run fails.
 const MAX_OVERDUE_REQUESTS: usize = 10_000_000;
 
+/// Connections that send together: a send waits until all are below their in-flight limit. Either all are paced or none.
+pub(super) type Client = Vec<Connection>;
+
 /// Counters and flags shared by all load threads.
 #[derive(Debug, Default)]
 pub(super) struct Counts {
     pub(super) requests: AtomicU64,
     pub(super) records: AtomicU64,
     pub(super) payload_bytes: AtomicU64,
+    pub(super) acknowledged_bytes: AtomicU64,
     pub(super) errors: AtomicU64,
     /// The last error's code.
     pub(super) error_code: AtomicI16,
@@ -43,6 +48,8 @@ impl Counts {
         self.requests.fetch_add(1, Ordering::Relaxed);
         self.records.fetch_add(outcome.records, Ordering::Relaxed);
         self.payload_bytes.fetch_add(outcome.payload_bytes, Ordering::Relaxed);
+        self.acknowledged_bytes
+            .fetch_add(outcome.acknowledged_bytes, Ordering::Relaxed);
     }
 }
 
@@ -53,32 +60,33 @@ pub(super) struct ReadyConnection {
     pub(super) is_broken: bool,
 }
 
-/// Schedules requests at a fixed rate.
+/// Schedules sends at a fixed rate.
 #[derive(Debug)]
 struct Pacer {
     next: Instant,
     interval: Duration,
     overdue: VecDeque<Instant>,
-    /// The next connection in the round robin.
+    /// The next client in the round robin.
     cursor: usize,
 }
 
-/// Runs one thread's connections, with `rate` requests per second across the paced ones.
-pub(super) fn run_event_loop(
-    mut connections: Vec<Connection>,
-    rate: Option<f64>,
-    counts: &Counts,
-) -> Result<Latencies, Problem> {
+/// Runs one thread's clients, with `rate` sends per second across the paced ones.
+pub(super) fn run_event_loop(clients: Vec<Client>, rate: Option<f64>, counts: &Counts) -> Result<Latencies, Problem> {
+    // From here on, a client is a range of `connections`.
+    let (mut connections, mut client_of, mut paced) = (Vec::new(), Vec::new(), Vec::new());
+    for client in clients {
+        let range = connections.len()..connections.len() + client.len();
+        client_of.resize(range.end, range.clone());
+        paced.extend(client[0].is_paced.then_some(range));
+        connections.extend(client);
+    }
     let mut poll = Poller::new(&connections)?;
-    let paced: Vec<usize> = (0..connections.len())
-        .filter(|index| connections[*index].is_paced)
-        .collect();
     let mut pacer = rate.filter(|_| !paced.is_empty()).map(Pacer::new);
     let mut latencies = Latencies::new();
     let mut buffer = vec![0; READ_BUFFER_BYTES];
     let mut events = Vec::new();
-    for (index, connection) in connections.iter_mut().enumerate() {
-        fill_and_write(&poll, index, connection)?;
+    for client in &client_of {
+        fill_and_write(&poll, client.clone(), &mut connections)?;
     }
     while !counts.is_over.load(Ordering::Relaxed) {
         if let Some(pacer) = &mut pacer {
@@ -103,7 +111,7 @@ pub(super) fn run_event_loop(
                 connection.take_error()?;
                 return Err(Problem::Closed);
             }
-            fill_and_write(&poll, event.index, connection)?;
+            fill_and_write(&poll, client_of[event.index].clone(), &mut connections)?;
         }
     }
     Ok(latencies)
@@ -138,36 +146,50 @@ impl Pacer {
         }
     }
 
-    /// Sends overdue requests on connections that are below their in-flight limit.
-    fn send_overdue(&mut self, poll: &Poller, paced: &[usize], connections: &mut [Connection]) -> Result<(), Problem> {
+    /// Gives overdue sends to clients that are below their in-flight limit.
+    fn send_overdue(
+        &mut self,
+        poll: &Poller,
+        paced: &[Range<usize>],
+        connections: &mut [Connection],
+    ) -> Result<(), Problem> {
         let mut full = 0;
-        while !self.overdue.is_empty() && full < paced.len() {
-            let index = paced[self.cursor];
+        while let Some(&due) = self.overdue.front()
+            && full < paced.len()
+        {
+            let client = &paced[self.cursor];
             self.cursor = (self.cursor + 1) % paced.len();
-            let connection = &mut connections[index];
-            if !connection.has_capacity() {
+            if try_enqueue(&mut connections[client.clone()], || due) {
+                full = 0;
+                self.overdue.pop_front();
+                fill_and_write(poll, client.clone(), connections)?;
+            } else {
                 full += 1;
-                continue;
             }
-            full = 0;
-            let due = self.overdue.pop_front().unwrap_or(self.next);
-            connection.enqueue(due);
-            connection.write()?;
-            update_interest(poll, index, connection)?;
         }
         Ok(())
     }
 }
 
-/// Fills an unpaced connection up to its in-flight limit, and writes pending requests.
-fn fill_and_write(poll: &Poller, index: usize, connection: &mut Connection) -> Result<(), Problem> {
-    if !connection.is_paced {
-        while connection.has_capacity() {
-            connection.enqueue(Instant::now());
-        }
+/// Fills an unpaced client up to its in-flight limit, and writes pending requests.
+fn fill_and_write(poll: &Poller, client: Range<usize>, connections: &mut [Connection]) -> Result<(), Problem> {
+    let own = &mut connections[client.clone()];
+    while !own[0].is_paced && try_enqueue(own, Instant::now) {}
+    for (index, connection) in client.zip(own) {
+        connection.write()?;
+        update_interest(poll, index, connection)?;
     }
-    connection.write()?;
-    update_interest(poll, index, connection)
+    Ok(())
+}
+
+/// Queues one send. Returns `false` if a connection is at its in-flight limit.
+fn try_enqueue(client: &mut [Connection], due: impl FnOnce() -> Instant) -> bool {
+    let has_capacity = client.iter().all(Connection::has_capacity);
+    if has_capacity {
+        let due = due();
+        client.iter_mut().for_each(|connection| connection.enqueue(due));
+    }
+    has_capacity
 }
 
 fn update_interest(poll: &Poller, index: usize, connection: &mut Connection) -> Result<(), Problem> {

@@ -76,7 +76,7 @@ pub(super) trait SendTimes: Send {
 pub(super) struct Fetch {
     fields: Vec<u8>,
     offset_pos: usize,
-    empty_payload: Arc<[u8]>,
+    empty_payload: Arc<Vec<u8>>,
     offset: i64,
     /// The offset at which to restart from 0. `None` tails the log.
     end: Option<i64>,
@@ -123,7 +123,7 @@ impl Fetch {
         Ok(Fetch {
             fields,
             offset_pos,
-            empty_payload: Arc::new([]),
+            empty_payload: Arc::default(),
             offset,
             end,
             record_bytes,
@@ -214,6 +214,7 @@ impl Workload for Fetch {
             records,
             payload_bytes: records * self.record_bytes,
             error,
+            ..ResponseStats::default()
         })
     }
 }

@@ -66,6 +66,13 @@ impl Layout {
         })
     }
 
+    /// Whether each partition is led by its first replica.
+    pub(super) fn has_preferred_leaders(&self) -> bool {
+        self.partitions
+            .values()
+            .all(|info| info.replicas.first() == Some(&info.leader))
+    }
+
     /// The address of a partition's leader.
     pub(super) fn leader_of(&self, partition: i32) -> Result<&str, Problem> {
         let info = self.partitions.get(&partition);

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::Problem;
 use super::connection::Connection;
-use super::engine::{Counts, run_event_loop};
+use super::engine::{Client, Counts, run_event_loop};
 use super::workload::Latencies;
 use crate::process::{Cpu, Process};
 
@@ -30,14 +30,16 @@ pub struct Span {
     /// Number of load generator threads
     #[arg(long, default_value_t = 2)]
     pub threads: usize,
-    /// Broker process IDs whose combined resource usage is reported
-    #[arg(long)]
+    /// Broker process IDs whose combined resource usage is reported; repeated or comma-separated
+    #[arg(long, value_delimiter = ',')]
     pub pid: Option<Vec<u32>>,
 }
 
 /// The results of a benchmark.
 #[derive(Debug, Serialize)]
 pub struct Report {
+    /// Length of the warm-up phase.
+    pub warm_seconds: f64,
     /// Length of the measurement phase.
     pub seconds: f64,
     /// Requests completed during the measurement.
@@ -46,6 +48,9 @@ pub struct Report {
     pub records: u64,
     /// Total size of the record values.
     pub payload_bytes: u64,
+    /// With the keyed load: size of the record values that were acknowledged. If consumers lag, it exceeds `payload_bytes`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub acknowledged_bytes: Option<u64>,
     /// Requests that failed with an error code.
     pub errors: u64,
     /// The last error code.
@@ -139,22 +144,30 @@ pub(super) fn measure_until(
     span: &Span,
     is_done: &dyn Fn() -> bool,
 ) -> Result<Report, Problem> {
-    let threads = span.threads.clamp(1, connections.len().max(1));
-    let all_paced = connections
-        .iter()
-        .filter(|connection| connection.is_paced)
-        .count()
-        .max(1);
-    let mut parts: Vec<Vec<Connection>> = (0..threads).map(|_| Vec::new()).collect();
-    for (index, connection) in connections.into_iter().enumerate() {
-        parts[index % threads].push(connection);
+    let clients = connections.into_iter().map(|connection| vec![connection]);
+    measure_clients(clients.collect(), rate, span, is_done)
+}
+
+/// Like `measure_until`, for clients with several connections. `rate` counts their sends.
+pub(super) fn measure_clients(
+    clients: Vec<Client>,
+    rate: Option<f64>,
+    span: &Span,
+    is_done: &dyn Fn() -> bool,
+) -> Result<Report, Problem> {
+    let count_paced = |clients: &[Client]| clients.iter().filter(|client| client[0].is_paced).count();
+    let threads = span.threads.clamp(1, clients.len().max(1));
+    let all_paced = count_paced(&clients).max(1);
+    let mut parts: Vec<Vec<Client>> = (0..threads).map(|_| Vec::new()).collect();
+    for (index, client) in clients.into_iter().enumerate() {
+        parts[index % threads].push(client);
     }
     let counts = Counts::default();
     let (latencies, watched) = std::thread::scope(|scope| {
         let drivers: Vec<_> = parts
             .into_iter()
             .map(|part| {
-                let paced = part.iter().filter(|connection| connection.is_paced).count();
+                let paced = count_paced(&part);
                 let rate = rate.map(|rate| rate * paced as f64 / all_paced as f64);
                 let counts = &counts;
                 scope.spawn(move || {
@@ -185,10 +198,12 @@ pub(super) fn measure_until(
     let count = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
     let has_consumer = !latencies.end_to_end.is_empty();
     Ok(Report {
+        warm_seconds: span.warm_seconds,
         seconds: (end.at - begin.at).as_secs_f64(),
         requests: count(&counts.requests),
         records: count(&counts.records),
         payload_bytes: count(&counts.payload_bytes),
+        acknowledged_bytes: Some(count(&counts.acknowledged_bytes)).filter(|&bytes| bytes > 0),
         errors: count(&counts.errors),
         error_code: counts.error_code.load(Ordering::Relaxed),
         latency_ms: Percentiles::of(match has_consumer {
@@ -215,7 +230,8 @@ fn run_phases(
     let (mut memory, mut peak) = (0, 0);
     let is_enough = || {
         let bytes = counts.payload_bytes.load(Ordering::Relaxed);
-        span.max_bytes.is_some_and(|max| bytes >= max) || is_done()
+        let acknowledged = counts.acknowledged_bytes.load(Ordering::Relaxed);
+        span.max_bytes.is_some_and(|max| bytes.max(acknowledged) >= max) || is_done()
     };
     while begin.at.elapsed().as_secs_f64() < span.seconds && !is_enough() && !counts.is_over.load(Ordering::Relaxed) {
         std::thread::sleep(SAMPLE_INTERVAL);

@@ -9,7 +9,7 @@ mod engine;
 mod failover;
 mod fetch;
 mod idle;
-mod keyed;
+pub(crate) mod keyed;
 mod layout;
 mod measure;
 mod noise;

@@ -23,7 +23,7 @@ const RECORD_OVERHEAD: usize = 12;
 /// An encoded batch that every request reuses.
 #[derive(Debug, Clone)]
 pub(super) struct Batch {
-    bytes: Arc<[u8]>,
+    bytes: Arc<Vec<u8>>,
     pub(super) records: u64,
     /// Total size of the record values.
     pub(super) payload_bytes: u64,
@@ -46,7 +46,7 @@ impl Batch {
             .try_build()
             .map_err(|problem| Problem::Batch(problem.to_string()))?;
         Ok(Batch {
-            bytes: bytes.as_ref().into(),
+            bytes: Arc::new(bytes.to_vec()),
             records: records as u64,
             payload_bytes: (records * record_bytes) as u64,
         })
@@ -126,7 +126,7 @@ impl Workload for Produce {
             0 => ResponseStats {
                 records: self.batch.records,
                 payload_bytes: self.batch.payload_bytes,
-                error,
+                ..ResponseStats::default()
             },
             error => ResponseStats {
                 error,

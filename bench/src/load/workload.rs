@@ -17,11 +17,11 @@ const MAX_LATENCY_US: u64 = 600_000_000;
 pub(super) struct Request {
     head: [u8; MAX_HEAD_LEN],
     head_len: usize,
-    pub(super) payload: Arc<[u8]>,
+    pub(super) payload: Arc<Vec<u8>>,
 }
 
 impl Request {
-    pub(super) fn new(fields: &[u8], payload: Arc<[u8]>) -> Self {
+    pub(super) fn new(fields: &[u8], payload: Arc<Vec<u8>>) -> Self {
         let mut head = [0; MAX_HEAD_LEN];
         head[..fields.len()].copy_from_slice(fields);
         Request {
@@ -56,6 +56,8 @@ pub(super) struct ResponseStats {
     pub(super) records: u64,
     /// Total size of the record values.
     pub(super) payload_bytes: u64,
+    /// Size of the record values that a keyed producer wrote. `payload_bytes` counts them when they are consumed.
+    pub(super) acknowledged_bytes: u64,
     /// The response's error code, or 0.
     pub(super) error: i16,
 }
@@ -92,6 +94,11 @@ pub(super) fn micros(from: Instant, to: Instant) -> u64 {
 
 /// Builds one connection's requests and parses the responses, which arrive in request order.
 pub(super) trait Workload: Send {
+    /// Prepares the client's next send. Returns whether it includes a request on this connection.
+    fn prepare_send(&mut self) -> bool {
+        true
+    }
+
     /// Builds the next request, which is scheduled for `due`.
     fn next_request(&mut self, correlation: i32, due: Instant) -> Request;
 
