@@ -1,14 +1,14 @@
 //! CreateTopics v2-4, DeleteTopics v1-3 and InitProducerId v0-1. A new topic's configs, replication factor and
 //! assignments are ignored.
 
-use super::connection::Header;
-use super::topics::Topics;
+use super::request::Header;
+use super::topics::{Log, Topics};
 use crate::wire::{Malformed, Put as _, Reader, begin_response, end_frame};
 
 pub(super) fn create_topics(
     header: Header,
     mut request: Reader<'_>,
-    topics: &Topics,
+    topics: &Topics<impl Log>,
     out: &mut Vec<u8>,
 ) -> Result<(), Malformed> {
     let begin = begin_response(out, header.correlation);
@@ -39,7 +39,7 @@ pub(super) fn create_topics(
 pub(super) fn delete_topics(
     header: Header,
     mut request: Reader<'_>,
-    topics: &Topics,
+    topics: &Topics<impl Log>,
     out: &mut Vec<u8>,
 ) -> Result<(), Malformed> {
     let begin = begin_response(out, header.correlation);
@@ -56,7 +56,7 @@ pub(super) fn delete_topics(
 }
 
 /// Responds with a new producer id at epoch 0.
-pub(super) fn init_producer_id(header: Header, topics: &Topics, out: &mut Vec<u8>) {
+pub(super) fn init_producer_id(header: Header, topics: &Topics<impl Log>, out: &mut Vec<u8>) {
     let begin = begin_response(out, header.correlation);
     out.i32(0); // throttle time
     out.i16(0); // error

@@ -1,64 +1,40 @@
 //! A connection's thread handles frames in order, and flushes pending responses before it reads again. Buffers are
-//! reused, so Produce and Fetch do not allocate.
+//! reused, so Produce and Fetch do not allocate. A fetch of one partition blocks on it; a fetch of several polls them
+//! every few milliseconds.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::TcpStream;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use super::fetch::FileRange;
+use rustix::net::{SendFlags, send};
+
+use super::fetch::{LogRange, build_response, send_file};
+use super::partition::Partition;
+use super::produce::produce;
+use super::request::{ConnectionError, Header, Input, answer};
 use super::topics::Topics;
-use super::{admin, fetch, metadata, produce, ring, set_send_buffer};
-use crate::wire::{Malformed, Reader};
+use super::{metadata, set_send_buffer};
+use crate::wire::Reader;
 
-/// Maximum frame size in bytes. A larger frame closes the connection.
 const MAX_FRAME: usize = 64 * 1024 * 1024;
-/// Initial size of the read buffer, which grows for larger frames.
+/// Initial size of the read buffer.
 const READ_BYTES: usize = 64 * 1024;
-/// Size of a frame's length prefix.
-const LENGTH_PREFIX: usize = 4;
-
-/// Why a connection ends.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum ConnectionError {
-    /// The client disconnected.
-    #[error("{0}")]
-    Io(#[from] io::Error),
-    /// A durable write failed.
-    #[error("cannot write to the ring: {0}")]
-    Ring(io::Error),
-    /// The request cannot be parsed.
-    #[error("{0}")]
-    Malformed(#[from] Malformed),
-    /// A frame's length is negative or beyond the limit.
-    #[error("invalid frame size: {0} bytes")]
-    FrameLength(i32),
-    /// The API or version is not implemented.
-    #[error("unsupported API {key} version {version}")]
-    Unsupported { key: i16, version: i16 },
-}
-
-/// A Kafka request header.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Header {
-    pub(super) key: i16,
-    pub(super) version: i16,
-    pub(super) correlation: i32,
-}
+/// How often a waiting fetch of several partitions checks them.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 #[derive(Debug)]
 pub(super) struct Connection {
-    pub(super) stream: TcpStream,
-    pub(super) topics: Arc<Topics>,
+    stream: TcpStream,
+    topics: Arc<Topics<Partition>>,
     /// Responses that are not yet sent.
-    pub(super) out: Vec<u8>,
+    out: Vec<u8>,
     /// The file ranges of the current fetch.
-    pub(super) ranges: Vec<FileRange>,
-    /// Whether the requests handled since the last socket read include a Produce.
-    has_produced: bool,
+    ranges: Vec<LogRange<Partition>>,
 }
 
 impl Connection {
-    pub(super) fn new(stream: TcpStream, topics: Arc<Topics>) -> Result<Self, ConnectionError> {
+    pub(super) fn new(stream: TcpStream, topics: Arc<Topics<Partition>>) -> Result<Self, ConnectionError> {
         stream.set_nodelay(true)?;
         set_send_buffer(&stream)?;
         Ok(Self {
@@ -66,99 +42,68 @@ impl Connection {
             topics,
             out: Vec::with_capacity(4096),
             ranges: Vec::new(),
-            has_produced: false,
         })
     }
 
-    /// Handles requests until the client disconnects.
+    /// Handles requests until the client disconnects, which is an error too.
     pub(super) fn serve(mut self) -> Result<(), ConnectionError> {
-        let (mut memory, start) = match self.topics.ring {
-            // Allocate for the largest frame, because growing would lose the alignment. Unused pages cost nothing.
-            Some(_) => ring::alloc_aligned(MAX_FRAME + ring::BLOCK),
-            None => (vec![0; READ_BYTES], 0),
-        };
-        let mut filled = 0;
+        let mut input = Input::new(READ_BYTES, MAX_FRAME);
         loop {
-            let buffer = &mut memory[start..];
-            let mut begin = 0;
-            let mut needed = LENGTH_PREFIX;
-            while let Some(length) = buffer[begin..filled].first_chunk() {
-                let length = i32::from_be_bytes(*length);
-                needed = usize::try_from(length)
-                    .ok()
-                    .filter(|&length| length <= MAX_FRAME)
-                    .ok_or(ConnectionError::FrameLength(length))?
-                    + LENGTH_PREFIX;
-                if filled - begin < needed {
-                    break;
-                }
-                self.handle_request(&mut buffer[begin + LENGTH_PREFIX..begin + needed])?;
-                begin += needed;
-                needed = LENGTH_PREFIX;
-            }
-            if std::mem::take(&mut self.has_produced)
-                && let Some(ring) = &self.topics.ring
-            {
-                ring.write(&buffer[..begin.next_multiple_of(ring::BLOCK)])
-                    .map_err(ConnectionError::Ring)?;
-            }
+            input.fill(|free| self.stream.read(free))?;
+            input.drain(|header, request| self.handle_request(header, request))?;
             self.flush()?;
-            buffer.copy_within(begin..filled, 0);
-            filled -= begin;
-            if buffer.len() < needed {
-                memory.resize(start + needed, 0);
-            }
-            match self.stream.read(&mut memory[start + filled..])? {
-                0 => return Ok(()),
-                read => filled += read,
-            }
         }
     }
 
-    /// Sends the buffered responses.
-    pub(super) fn flush(&mut self) -> io::Result<()> {
-        if !self.out.is_empty() {
-            self.stream.write_all(&self.out)?;
-            self.out.clear();
+    fn handle_request(&mut self, header: Header, request: Reader<'_>) -> Result<(), ConnectionError> {
+        let (topics, out) = (&*self.topics, &mut self.out);
+        match header.key {
+            metadata::PRODUCE => Ok(produce(header, request, topics, out, |log, records| {
+                log.append(records)
+            })?),
+            metadata::FETCH => self.fetch(header, request.into_rest()),
+            _ => answer(header, request, &self.stream, topics, out),
         }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.stream.write_all(&self.out)?;
+        self.out.clear();
         Ok(())
     }
 
-    fn handle_request(&mut self, frame: &mut [u8]) -> Result<(), ConnectionError> {
-        let mut reader = Reader::new(frame);
-        let header = Header {
-            key: reader.i16()?,
-            version: reader.i16()?,
-            correlation: reader.i32()?,
-        };
-        if header.key == metadata::API_VERSIONS {
-            metadata::api_versions(header, &mut self.out);
-            return Ok(());
-        }
-        if !metadata::supported_versions(header.key).contains(&header.version) {
-            return Err(ConnectionError::Unsupported {
-                key: header.key,
-                version: header.version,
-            });
-        }
-        reader.nullable_string()?;
-        self.has_produced |= header.key == metadata::PRODUCE;
-        let (topics, out) = (&*self.topics, &mut self.out);
-        match header.key {
-            metadata::PRODUCE => produce::produce(header, reader, topics, out)?,
-            metadata::FETCH if topics.ring.is_none() => fetch::fetch(header, reader, self)?,
-            metadata::LIST_OFFSETS => metadata::list_offsets(header, reader, topics, out)?,
-            metadata::METADATA => metadata::metadata(header, reader, self)?,
-            metadata::CREATE_TOPICS => admin::create_topics(header, reader, topics, out)?,
-            metadata::DELETE_TOPICS => admin::delete_topics(header, reader, topics, out)?,
-            metadata::INIT_PRODUCER_ID => admin::init_producer_id(header, topics, out),
-            key => {
-                return Err(ConnectionError::Unsupported {
-                    key,
-                    version: header.version,
-                });
+    /// Waits for `min_bytes` or the deadline, then responds.
+    fn fetch(&mut self, header: Header, body: &mut [u8]) -> Result<(), ConnectionError> {
+        // Flush earlier responses first: this fetch may block, and its response takes the whole buffer.
+        self.flush()?;
+        let begun = Instant::now();
+        loop {
+            let wait = build_response(header, Reader::new(body), &self.topics, &mut self.out, &mut self.ranges)?;
+            let (deadline, now) = (begun + wait, Instant::now());
+            if now >= deadline {
+                return Ok(self.send_with_ranges()?);
             }
+            let until = match self.ranges.len() {
+                1 => deadline,
+                _ => deadline.min(now + POLL_INTERVAL),
+            };
+            let first = &self.ranges[0];
+            first.partition.wait_past(first.found.end_offset, until);
         }
+    }
+
+    /// Sends `out` with the file ranges inserted. Copying small ranges into `out` instead would save no system call and
+    /// cost more CPU.
+    fn send_with_ranges(&mut self) -> io::Result<()> {
+        let mut sent = 0;
+        for LogRange { at, partition, found } in self.ranges.drain(..).filter(|range| range.found.length > 0) {
+            while sent < at {
+                sent += send(&self.stream, &self.out[sent..at], SendFlags::MORE | SendFlags::NOSIGNAL)?;
+            }
+            send_file(&self.stream, &partition.file, found.positions())?;
+        }
+        self.stream.write_all(&self.out[sent..])?;
+        self.out.clear();
         Ok(())
     }
 }

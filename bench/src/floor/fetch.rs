@@ -1,75 +1,41 @@
-//! Fetch v4-11, without sessions. Headers are written from a buffer, and batches with `sendfile`. A fetch of one
-//! partition blocks on it; a fetch of several polls them every few milliseconds.
+//! Fetch v4-11, without sessions. A response is a buffer of fields, and the ranges of logs to insert into it.
 
-use std::io::{self, Write as _};
+use std::fs::File;
+use std::io;
+use std::net::TcpStream;
+use std::ops::Range;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::fs::sendfile;
-use rustix::net::{SendFlags, send};
 
-use super::connection::{Connection, ConnectionError, Header};
-use super::partition::{LogSlice, Partition};
-use super::topics::Topics;
+use super::index::LogSlice;
+use super::request::Header;
+use super::topics::{Log, Topics};
 use crate::wire::{Malformed, Put as _, Reader, begin_response, end_frame};
 
 const OFFSET_OUT_OF_RANGE: i16 = 1;
-/// How often a waiting fetch of several partitions checks them.
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// A file range that is part of a response.
+/// A range of a log that is part of a response.
 #[derive(Debug)]
-pub(super) struct FileRange {
+pub(super) struct LogRange<L> {
     /// The position in the response buffer where this range is inserted.
-    at: usize,
-    partition: Arc<Partition>,
-    found: LogSlice,
+    pub(super) at: usize,
+    pub(super) partition: Arc<L>,
+    pub(super) found: LogSlice,
 }
 
-/// The request's `max_wait_ms` and `min_bytes`.
-#[derive(Debug)]
-struct Limits {
-    wait: Duration,
-    min_bytes: usize,
-}
-
-/// Waits for `min_bytes` or the deadline, then responds.
-pub(super) fn fetch(header: Header, request: Reader<'_>, connection: &mut Connection) -> Result<(), ConnectionError> {
-    // Flush earlier responses first: this fetch may block, and range positions count from the start of the buffer.
-    connection.flush()?;
-    let body = request.into_rest();
-    let begun = Instant::now();
-    loop {
-        let Connection {
-            topics, out, ranges, ..
-        } = connection;
-        out.clear();
-        ranges.clear();
-        let (limits, failed) = build_response(header, Reader::new(&mut *body), topics, out, ranges)?;
-        let length = ranges.iter().map(|range| range.found.length).sum::<usize>();
-        let deadline = begun + limits.wait;
-        let now = Instant::now();
-        if failed || length >= limits.min_bytes || now >= deadline || ranges.is_empty() {
-            end_frame(out, 0, length);
-            return Ok(connection.send_with_ranges()?);
-        }
-        let until = if ranges.len() == 1 {
-            deadline
-        } else {
-            deadline.min(now + POLL_INTERVAL)
-        };
-        ranges[0].partition.wait_past(ranges[0].found.end_offset, until);
-    }
-}
-
-/// Builds the response from the current logs. Also returns whether a partition has an error, which ends the wait.
-fn build_response(
+/// Builds the response from the current logs, in place of what `out` and `ranges` held. Returns the longest time that the
+/// request may wait for more: zero if it has `min_bytes`, or if a partition has an error.
+pub(super) fn build_response<L: Log>(
     header: Header,
     mut request: Reader<'_>,
-    topics: &Topics,
+    topics: &Topics<L>,
     out: &mut Vec<u8>,
-    ranges: &mut Vec<FileRange>,
-) -> Result<(Limits, bool), Malformed> {
+    ranges: &mut Vec<LogRange<L>>,
+) -> Result<Duration, Malformed> {
+    out.clear();
+    ranges.clear();
     let version = header.version;
     let _replica_id = request.i32()?;
     let wait = Duration::from_millis(u64::try_from(request.i32()?).unwrap_or(0));
@@ -119,7 +85,7 @@ fn build_response(
             left = left.saturating_sub(found.length);
             put_partition(version, index, error, &found, out);
             if let Some(partition) = partition {
-                ranges.push(FileRange {
+                ranges.push(LogRange {
                     at: out.len(),
                     partition,
                     found,
@@ -127,7 +93,10 @@ fn build_response(
             }
         }
     }
-    Ok((Limits { wait, min_bytes }, failed))
+    let length = ranges.iter().map(|range| range.found.length).sum();
+    end_frame(out, 0, length);
+    let is_complete = failed || length >= min_bytes || ranges.is_empty();
+    Ok(if is_complete { Duration::ZERO } else { wait })
 }
 
 /// Writes a partition's response fields that precede its batches.
@@ -146,25 +115,13 @@ fn put_partition(version: i16, index: i32, error: i16, found: &LogSlice, out: &m
     out.count(found.length);
 }
 
-impl Connection {
-    /// Sends `out` with the file ranges inserted. Copying small ranges into `out` instead would save no system call and
-    /// cost more CPU.
-    fn send_with_ranges(&mut self) -> io::Result<()> {
-        let mut sent = 0;
-        for FileRange { at, partition, found } in self.ranges.drain(..).filter(|range| range.found.length > 0) {
-            while sent < at {
-                sent += send(&self.stream, &self.out[sent..at], SendFlags::MORE | SendFlags::NOSIGNAL)?;
-            }
-            let (mut position, end) = (found.position, found.position + found.length as u64);
-            while position < end {
-                let left = usize::try_from(end - position).expect("at most the length found");
-                if sendfile(&self.stream, &partition.file, Some(&mut position), left)? == 0 {
-                    return Err(io::ErrorKind::UnexpectedEof.into());
-                }
-            }
+/// Sends a range of a file without copying it.
+pub(super) fn send_file(stream: &TcpStream, file: &File, mut range: Range<u64>) -> io::Result<()> {
+    while !range.is_empty() {
+        let left = usize::try_from(range.end - range.start).expect("at most the length found");
+        if sendfile(stream, file, Some(&mut range.start), left)? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        self.stream.write_all(&self.out[sent..])?;
-        self.out.clear();
-        Ok(())
     }
+    Ok(())
 }

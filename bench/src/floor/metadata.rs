@@ -1,9 +1,10 @@
 //! ApiVersions v0, Metadata v0-7 and ListOffsets v1-2. The baseline server is a single node that leads every partition.
 
+use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 
-use super::connection::{Connection, ConnectionError, Header};
-use super::topics::Topics;
+use super::request::Header;
+use super::topics::{Log, Topics};
 use crate::wire::{Malformed, Put as _, Reader, begin_response, end_frame};
 
 pub(super) const PRODUCE: i16 = 0;
@@ -65,11 +66,11 @@ pub(super) fn api_versions(header: Header, out: &mut Vec<u8>) {
 pub(super) fn metadata(
     header: Header,
     mut request: Reader<'_>,
-    connection: &mut Connection,
-) -> Result<(), ConnectionError> {
+    address: SocketAddr,
+    topics: &Topics<impl Log>,
+    out: &mut Vec<u8>,
+) -> Result<(), Malformed> {
     let version = header.version;
-    let address = connection.stream.local_addr()?;
-    let Connection { topics, out, .. } = connection;
     let named = match request.nullable_array()? {
         Some(count) if count > 0 || version > 0 => (0..count)
             .map(|_| request.string().map(Box::from))
@@ -101,7 +102,7 @@ pub(super) fn metadata(
     Ok(())
 }
 
-fn put_topic(version: i16, name: &[u8], topics: &Topics, out: &mut Vec<u8>) {
+fn put_topic(version: i16, name: &[u8], topics: &Topics<impl Log>, out: &mut Vec<u8>) {
     let (error, partitions) = match topics.partition_count(name) {
         Ok(partitions) => (0, partitions),
         Err(error) => (error.code(), 0),
@@ -133,7 +134,7 @@ fn put_topic(version: i16, name: &[u8], topics: &Topics, out: &mut Vec<u8>) {
 pub(super) fn list_offsets(
     header: Header,
     mut request: Reader<'_>,
-    topics: &Topics,
+    topics: &Topics<impl Log>,
     out: &mut Vec<u8>,
 ) -> Result<(), Malformed> {
     let begin = begin_response(out, header.correlation);

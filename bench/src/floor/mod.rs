@@ -3,15 +3,17 @@
 //! responds. Fetches use `sendfile`. There is no fsync, recovery, replication, deduplication or authorization. Files of
 //! an earlier run are overwritten.
 //!
-//! With `--durable` it measures the cost of durability instead: a connection writes all requests that have arrived to a
-//! [`ring`] with one synced write, and then responds. It writes nothing else, so it cannot serve fetches.
+//! With `--durable` it is the [`durable`] floor instead, which acknowledges only what is synced.
 
 mod admin;
 mod connection;
+mod durable;
 mod fetch;
+mod index;
 mod metadata;
 mod partition;
 mod produce;
+mod request;
 pub(crate) mod ring;
 mod topics;
 
@@ -19,11 +21,11 @@ use std::error::Error;
 use std::io::{self, Write as _, stdout};
 use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 use std::thread;
 
-use connection::{Connection, ConnectionError};
-use ring::Ring;
+use connection::Connection;
+use partition::Partition;
 use rustix::net::sockopt::set_socket_send_buffer_size;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use topics::Topics;
@@ -45,7 +47,7 @@ pub(crate) struct Options {
     /// Directory for partition files; created if missing
     #[arg(long)]
     data_dir: PathBuf,
-    /// Respond after one direct, synced write per round of requests; write nothing else and serve no fetches
+    /// Acknowledge after one direct, synced write per commit round, and write partition files in the background
     #[arg(long)]
     durable: bool,
 }
@@ -55,17 +57,18 @@ pub(crate) fn run(options: &Options) -> Result<(), Box<dyn Error>> {
     raise_open_files()?;
     std::fs::create_dir_all(&options.data_dir)
         .map_err(|error| format!("cannot create {}: {error}", options.data_dir.display()))?;
-    let ring = options.durable.then(|| Ring::create(&options.data_dir)).transpose();
-    let ring = ring.map_err(|error| {
-        format!(
-            "cannot write with direct I/O in {}: {error}",
-            options.data_dir.display()
-        )
-    })?;
-    let topics = Arc::new(Topics::new(options.data_dir.clone(), ring));
     let listener =
         TcpListener::bind(&options.listen).map_err(|error| format!("cannot listen on {}: {error}", options.listen))?;
-    writeln!(stdout(), "floor ready kafka={}", listener.local_addr()?)?;
+    let ready = format!("floor ready kafka={}", listener.local_addr()?);
+    if options.durable {
+        let directory = options.data_dir.display();
+        let server = durable::Server::new(listener, &options.data_dir, durable::RING_BYTES)
+            .map_err(|error| format!("cannot write with direct I/O in {directory}: {error}"))?;
+        writeln!(stdout(), "{ready}")?;
+        return Ok(server.run()?);
+    }
+    let topics = Arc::new(Topics::new(options.data_dir.clone()));
+    writeln!(stdout(), "{ready}")?;
     loop {
         let (stream, _) = listener.accept()?;
         let topics = Arc::clone(&topics);
@@ -75,13 +78,9 @@ pub(crate) fn run(options: &Options) -> Result<(), Box<dyn Error>> {
     }
 }
 
-/// Serves one connection. Only the first protocol error in the process is logged, because a flood of them would be
-/// costly.
-fn serve(stream: TcpStream, topics: Arc<Topics>) {
-    static LOG_ERROR_ONCE: Once = Once::new();
-    match Connection::new(stream, topics).and_then(Connection::serve) {
-        Ok(()) | Err(ConnectionError::Io(_)) => {}
-        Err(problem) => LOG_ERROR_ONCE.call_once(|| eprintln!("weir-bench floor: closed a connection: {problem}")),
+fn serve(stream: TcpStream, topics: Arc<Topics<Partition>>) {
+    if let Err(problem) = Connection::new(stream, topics).and_then(Connection::serve) {
+        problem.log_first();
     }
 }
 

@@ -1,19 +1,22 @@
-//! Produce v3-7. Unless `acks=0`, the response is sent as soon as the batches are in the page cache or the ring.
+//! Produce v3-7. With `acks=0` there is no response; `acks=1` is treated like `acks=all`.
 
-use super::connection::Header;
-use super::partition::AppendError;
-use super::topics::Topics;
+use std::sync::Arc;
+
+use super::index::AppendError;
+use super::request::Header;
+use super::topics::{Log, Topics};
 use crate::wire::{Malformed, Put as _, Reader, begin_response, end_frame};
 
 const CORRUPT_MESSAGE: i16 = 2;
 const STORAGE_ERROR: i16 = 56;
 
-/// Appends the request's batches and writes the response to `out`.
-pub(super) fn produce(
+/// Passes each partition's batches to `append`, which returns their base offset, and writes the response to `out`.
+pub(super) fn produce<L: Log>(
     header: Header,
     mut request: Reader<'_>,
-    topics: &Topics,
+    topics: &Topics<L>,
     out: &mut Vec<u8>,
+    mut append: impl FnMut(Arc<L>, &mut [u8]) -> Result<i64, AppendError>,
 ) -> Result<(), Malformed> {
     let begin = begin_response(out, header.correlation);
     let _transactional_id = request.nullable_string()?;
@@ -28,7 +31,13 @@ pub(super) fn produce(
         out.count(count);
         for _ in 0..count {
             let index = request.i32()?;
-            let (error, base_offset) = append(topics, topic, index, request.bytes()?);
+            let records = request.bytes()?;
+            let (error, base_offset) = match topics.partition(topic, index).map(|log| append(log, records)) {
+                Ok(Ok(base_offset)) => (0, base_offset),
+                Ok(Err(AppendError::Corrupt)) => (CORRUPT_MESSAGE, -1),
+                Ok(Err(AppendError::Io(_))) => (STORAGE_ERROR, -1),
+                Err(error) => (error.code(), -1),
+            };
             out.i32(index);
             out.i16(error);
             out.i64(base_offset);
@@ -45,21 +54,4 @@ pub(super) fn produce(
         end_frame(out, begin, 0);
     }
     Ok(())
-}
-
-/// Returns the error code and the base offset.
-fn append(topics: &Topics, topic: &[u8], index: i32, records: &mut [u8]) -> (i16, i64) {
-    let partition = match topics.partition(topic, index) {
-        Ok(partition) => partition,
-        Err(error) => return (error.code(), -1),
-    };
-    let appended = match topics.ring {
-        Some(_) => partition.assign_offsets(records),
-        None => partition.append(records),
-    };
-    match appended {
-        Ok(base_offset) => (0, base_offset),
-        Err(AppendError::Corrupt) => (CORRUPT_MESSAGE, -1),
-        Err(AppendError::Io(_)) => (STORAGE_ERROR, -1),
-    }
 }

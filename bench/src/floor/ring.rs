@@ -6,7 +6,6 @@ use std::io;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::process;
-use std::sync::{Mutex, PoisonError};
 
 use rustix::fs::OFlags;
 
@@ -15,18 +14,18 @@ pub(super) const BLOCK: usize = 4096;
 /// Linux's value. `OFlags::DSYNC` is `O_SYNC` in some versions of rustix, which also syncs timestamps.
 const O_DSYNC: i32 = 0o10000;
 const HUGE_PAGE: usize = 2 << 20;
-const RING_BYTES: usize = 64 << 20;
 
 /// An unlinked file that is overwritten in a circle and never read.
 #[derive(Debug)]
 pub(crate) struct Ring {
     file: File,
-    next: Mutex<usize>,
+    size: usize,
+    next: usize,
 }
 
 impl Ring {
-    /// Creates and fills the file.
-    pub(crate) fn create(directory: &Path) -> io::Result<Self> {
+    /// Creates and fills the file. `size` is a multiple of 2 MiB.
+    pub(crate) fn create(directory: &Path, size: usize) -> io::Result<Self> {
         let path = directory.join(format!("weir-bench-ring-{}", process::id()));
         let file = File::options()
             .write(true)
@@ -35,25 +34,28 @@ impl Ring {
             .open(&path);
         // A filesystem without direct I/O creates the file before it refuses the flag.
         let removed = fs::remove_file(path);
-        let ring = Self {
+        let mut ring = Self {
             file: file?,
-            next: Mutex::new(0),
+            size,
+            next: 0,
         };
         removed?;
         let (mut filler, start) = alloc_aligned(HUGE_PAGE);
         filler.fill(1);
-        for _ in 0..RING_BYTES / HUGE_PAGE {
+        for _ in 0..size / HUGE_PAGE {
             ring.write(&filler[start..])?;
         }
         Ok(ring)
     }
 
     /// Durably writes whole blocks from an [`alloc_aligned`] buffer.
-    pub(crate) fn write(&self, blocks: &[u8]) -> io::Result<()> {
-        let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
-        let position = if *next + blocks.len() > RING_BYTES { 0 } else { *next };
-        *next = position + blocks.len();
-        drop(next);
+    pub(crate) fn write(&mut self, blocks: &[u8]) -> io::Result<()> {
+        let position = if self.next + blocks.len() > self.size {
+            0
+        } else {
+            self.next
+        };
+        self.next = position + blocks.len();
         self.file.write_all_at(blocks, position as u64)
     }
 }

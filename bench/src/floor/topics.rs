@@ -1,14 +1,13 @@
 //! Topics by name. Topics and partitions are created on first use by any request.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::{self, File};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
-use super::partition::Partition;
-use super::ring::Ring;
+use super::index::LogSlice;
 
 const MAX_PARTITIONS: usize = 100_000;
 /// Maximum length of a topic name, as in Kafka.
@@ -41,22 +40,31 @@ impl TopicError {
     }
 }
 
-type Partitions = Vec<Option<Arc<Partition>>>;
+/// A partition, as the requests that only read it see it.
+pub(super) trait Log: Sized {
+    /// Creates an empty partition, one of `partitions` in its topic.
+    fn create(path: &Path, partitions: usize) -> io::Result<Self>;
+
+    /// The high watermark.
+    fn end_offset(&self) -> i64;
+
+    /// See [`Index::find_batches`](super::index::Index::find_batches).
+    fn find_batches(&self, offset: i64, limit: usize, at_least_one: bool) -> LogSlice;
+}
+
+type Partitions<L> = Vec<Option<Arc<L>>>;
 
 #[derive(Debug)]
-pub(super) struct Topics {
-    /// If present, batches go here instead of the partitions' files.
-    pub(super) ring: Option<Ring>,
+pub(super) struct Topics<L> {
     directory: PathBuf,
-    topics: RwLock<BTreeMap<Box<[u8]>, Partitions>>,
+    topics: RwLock<BTreeMap<Box<[u8]>, Partitions<L>>>,
     next_producer_id: AtomicI64,
 }
 
-impl Topics {
+impl<L: Log> Topics<L> {
     /// Partition files will be created in `directory`.
-    pub(super) fn new(directory: PathBuf, ring: Option<Ring>) -> Self {
+    pub(super) fn new(directory: PathBuf) -> Self {
         Self {
-            ring,
             directory,
             topics: RwLock::default(),
             next_producer_id: AtomicI64::new(0),
@@ -68,7 +76,7 @@ impl Topics {
     }
 
     /// Returns a partition, creating it and its topic if necessary.
-    pub(super) fn partition(&self, topic: &[u8], index: i32) -> Result<Arc<Partition>, TopicError> {
+    pub(super) fn partition(&self, topic: &[u8], index: i32) -> Result<Arc<L>, TopicError> {
         let index = usize::try_from(index)
             .ok()
             .filter(|&index| index < MAX_PARTITIONS)
@@ -81,7 +89,7 @@ impl Topics {
         self.open(topic, index)
     }
 
-    fn open(&self, topic: &[u8], index: usize) -> Result<Arc<Partition>, TopicError> {
+    fn open(&self, topic: &[u8], index: usize) -> Result<Arc<L>, TopicError> {
         let path = self.path(topic, index)?;
         let mut topics = self.topics.write().unwrap_or_else(PoisonError::into_inner);
         let partitions = topics.entry(topic.into()).or_default();
@@ -91,7 +99,7 @@ impl Topics {
         if let Some(partition) = &partitions[index] {
             return Ok(Arc::clone(partition));
         }
-        let partition = Arc::new(Partition::create(&path)?);
+        let partition = Arc::new(L::create(&path, partitions.len())?);
         partitions[index] = Some(Arc::clone(&partition));
         Ok(partition)
     }
@@ -158,4 +166,14 @@ impl Topics {
         }
         Ok(self.directory.join(format!("{name}-{index}.log")))
     }
+}
+
+/// Creates a partition's file, truncating any file at `path`.
+pub(super) fn create_file(path: &Path) -> io::Result<File> {
+    File::options()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .open(path)
 }

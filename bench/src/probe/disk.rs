@@ -21,6 +21,8 @@ const BYTES_PER_SYNC: u64 = 4 * CHUNK as u64;
 const MAX_FILE_BYTES: u64 = 4_000 * CHUNK as u64;
 /// Write size in the latency probes.
 const APPEND_BYTES: usize = 16 * 1024;
+/// File size of the direct write probe.
+const RING_BYTES: usize = 64 << 20;
 
 /// Longer latencies are clamped to this.
 const MAX_LATENCY_NS: u64 = 60_000_000_000;
@@ -86,7 +88,7 @@ pub(super) fn measure_fsync_latency(file: &File, time: Duration) -> io::Result<L
 
 /// Measures the latency of an `O_DIRECT | O_DSYNC` overwrite.
 pub(super) fn measure_dsync_latency(directory: &Path, time: Duration) -> io::Result<Latency> {
-    let ring = Ring::create(directory)?;
+    let mut ring = Ring::create(directory, RING_BYTES)?;
     let (mut memory, start) = alloc_aligned(APPEND_BYTES);
     memory.fill(0x5a);
     measure_latency(time, || ring.write(&memory[start..]))

@@ -4,6 +4,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use super::*;
+use crate::floor::index::{CRC_POS, LAST_OFFSET_DELTA_POS, LOG_OVERHEAD, MAGIC_POS};
 
 /// A batch of `records` records and `bytes` bytes in all.
 fn batch(records: i32, bytes: usize) -> Vec<u8> {
@@ -19,7 +20,7 @@ fn batch(records: i32, bytes: usize) -> Vec<u8> {
 
 fn partition() -> (TempDir, Partition) {
     let directory = TempDir::new().unwrap();
-    let partition = Partition::create(&directory.path().join("t-0.log")).unwrap();
+    let partition = Partition::create(&directory.path().join("t-0.log"), 1).unwrap();
     (directory, partition)
 }
 
@@ -42,17 +43,16 @@ fn append_assigns_consecutive_offsets() {
 }
 
 #[test]
-fn assigning_offsets_checks_batches_and_stores_nothing() {
-    let (_directory, partition) = partition();
-    assert_eq!(
-        partition
-            .assign_offsets(&[batch(2, 80), batch(1, 61)].concat())
-            .unwrap(),
-        0
-    );
-    assert!(partition.assign_offsets(&batch(1, 100)[..99]).is_err());
-    assert_eq!(partition.assign_offsets(&batch(1, 100)).unwrap(), 3);
-    assert_eq!(partition.file.metadata().unwrap().len(), 0);
+fn fetch_stops_at_the_high_watermark() {
+    let mut index = Index::default();
+    index.append(&mut batch(2, 100));
+    assert_eq!(index.find_batches(0, 1000, true).length, 0);
+    index.visible = index.end;
+    index.append(&mut batch(2, 100));
+    assert_eq!(index.find_batches(0, 1000, true).length, 100);
+    assert_eq!(index.find_batches(2, 1000, true).length, 0);
+    index.discard_invisible();
+    assert_eq!(index.append(&mut batch(1, 80)).offset, 2);
 }
 
 #[test]
