@@ -10,7 +10,8 @@ from . import media, paths, sampler, servers
 from .cluster import NODES, Cluster, is_running, members, pids
 from .media import Medium
 from .probes import Probes
-from .row import HOSTS
+from .rehearsal import LIMIT_SECONDS, Rehearsals
+from .row import HOSTS, SHORT_SECONDS
 from .warm import warm
 from .warm_client import WarmClient
 from harness.brokers import Broker
@@ -39,18 +40,22 @@ class Arena:
     is_cluster: bool = False
     # Whether Kafka and Weir have a listener with TLS besides.
     has_tls: bool = False
+    # The limit of Kafka's warm-up for a load, per broker.
+    warm_up_seconds: float = LIMIT_SECONDS
     servers: dict[str, Broker | Cluster] = field(default_factory=dict)
     probes: Probes = None
+    rehearsals: Rehearsals = None
     count: int = 0
     client: WarmClient = field(default_factory=WarmClient)
     # The latest rate of each server and load from the warm client, which sizes the next run.
     rates: dict[tuple, float] = field(default_factory=dict)
-    rehearsed: set[tuple[str, str]] = field(default_factory=set)
+    rehearsed: set[tuple] = field(default_factory=set)
     _exit: ExitStack = field(default_factory=ExitStack)
 
     def __enter__(self):
         self._exit.enter_context(self.medium.opened())
         self.probes = Probes(self.medium, min(1, self.seconds / 4))
+        self.rehearsals = Rehearsals(0 if self.is_quick else self.warm_up_seconds, self.short_seconds)
         self._exit.callback(self.client.close)
         return self
 
@@ -58,6 +63,11 @@ class Arena:
         for server in self.servers.values():
             server.kill()
         self._exit.close()
+
+    @property
+    def short_seconds(self) -> float:
+        """The length of a discarded run."""
+        return min(self.seconds, SHORT_SECONDS)
 
     def server(self, name: str, say=print, needs_warming: bool = True) -> Broker | Cluster:
         """A running server; the first time it is started and warmed."""
@@ -67,7 +77,7 @@ class Arena:
             server.start()
             self.servers[name] = server
             if needs_warming:
-                say(f"{self.medium.name}: {warm(server, self.is_quick, self.medium.room(), self.seconds)}")
+                say(f"{self.medium.name}: {warm(server, self.is_quick, self.medium.room(), self.short_seconds)}")
             self.settle(name)
         return self.servers[name]
 
@@ -92,6 +102,12 @@ class Arena:
         while running and time.monotonic() < end:
             if sum(sampler.cores(running, 0.2)) < QUIET_CORES:
                 return
+
+    def recover(self, name: str) -> None:
+        """Waits until a discarded run has left nothing that would disturb the measurement."""
+        self.settle(name)
+        self.await_quiet()
+        self.medium.ballast.fill()
 
     def keep_logs(self, name: str) -> None:
         """Copies what a server has logged to where it outlives the run."""
@@ -124,7 +140,7 @@ class Arena:
 
     def max_bytes(self) -> int:
         """How many bytes of payload a measurement may count; its warming comes on top."""
-        found = min(media.MAX_MEASURED, self.medium.room() * media.MAX_MEASURED // media.MAX_DATA)
+        found = self.medium.max_measured()
         if found < LEAST:
             room = f"{max(self.medium.room(), 0) / media.GB:.1f} GB"
             raise Failure(f"not enough free space on the {self.medium.name}: {room}")

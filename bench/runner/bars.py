@@ -9,7 +9,7 @@ from .svg import COLOURS
 WIDTH, MARGIN, TOP = 820, 20, 78
 BAR_LEFT, BAR_WIDTH = 200, 260
 # The right edge of each column of figures.
-COLUMNS = {"Weir ÷ Kafka": 610, "p50 / p99 ms": 715, "CPU s/GB": 800}
+COLUMNS = {"Weir ÷ Kafka": 610, "p50 / p99 ms": 700, "records/CPU s": 800}
 HEADING_HEIGHT, BAR_HEIGHT, BAR_STEP, PAIR_GAP, PANEL_GAP = 14, 15, 17, 9, 22
 
 

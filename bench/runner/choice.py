@@ -6,7 +6,8 @@ from dataclasses import dataclass, replace
 
 from . import kinds, rows
 from .disks import SLOW, XFS
-from .row import HOSTS, Group, Row
+from .rehearsal import LIMIT_SECONDS
+from .row import HOSTS, SHORT_SECONDS, Group, Row, duration
 from .warm import JVMS_TIMES, MAX_TIMES
 
 MEDIA = ("disk", XFS, SLOW, "tmpfs")
@@ -14,7 +15,11 @@ BALLAST_SECONDS = 35
 TEST_DISK_SECONDS = 15
 START_SECONDS, KAFKA_START_SECONDS, KAFKA_CLUSTER_START_SECONDS = 2, 8, 15
 QUICK_KAFKA_SECONDS = 20
-PROBE_SECONDS = 1
+PROBE_SECONDS = 2
+# Discarded runs of a row's own load: for the first such row, per Kafka broker; for each row with Kafka, and with the warm client.
+FIRST_REHEARSAL_SECONDS, KAFKA_REHEARSAL_SECONDS, CLIENT_REHEARSAL_SECONDS = 50, 15, 5
+# The last sync and the deletion of a topic, as a share of the load's duration.
+CLEAN_UP_SHARE = 0.1
 
 
 def groups(is_wanted: Callable[[Group, Row], bool], among: tuple[Group, ...] = rows.GROUPS) -> list[Group]:
@@ -36,6 +41,8 @@ class Choice:
     is_cluster: bool = False
     # Rounds after the first are left out where the run would take longer.
     most_seconds: float = math.inf
+    # The limit of Kafka's warm-up for a load, per broker.
+    warm_up_seconds: float = LIMIT_SECONDS
 
     def rounds_of(self, row: Row) -> int:
         """How many rounds a row has."""
@@ -71,19 +78,32 @@ class Choice:
         """Whether any row on a medium needs warm servers."""
         return any(row.kind not in kinds.UNLOADED for group in self.on(medium) for row in group.rows)
 
-    def cost(self, row: Row) -> float:
-        """One measurement."""
-        return row.times * self.seconds + min(1, self.seconds / 3) + row.extra_seconds + self.seconds * len(row.probes)
+    def warms_servers(self, medium: str) -> bool:
+        """Whether any row on a medium relies on the warm-up at a server's start."""
+        return any(row.kind not in kinds.UNLOADED | kinds.OWN_SERVERS and not kinds.warms_itself(row)
+                   for group in self.on(medium) for row in group.rows)
 
-    def start(self, name: str) -> float:
+    def cost(self, row: Row, name: str, round_: int) -> float:
+        """One measurement, with its discarded runs."""
+        load = duration(self.seconds, row.times) * (1 + CLEAN_UP_SHARE)
+        rehearsal = 0.0
+        if round_ == 0 and kinds.warms_itself(row):
+            of_client = CLIENT_REHEARSAL_SECONDS if "is_warm" in row.load else 0
+            rehearsal = KAFKA_REHEARSAL_SECONDS if name == "kafka" and not self.is_quick else of_client
+        return rehearsal + load + min(1, self.seconds / 3) + row.extra_seconds + self.seconds * len(row.probes)
+
+    def start(self, name: str, medium: str) -> float:
         """Starting and warming a server."""
-        if name == "kafka" and self.is_quick:
-            return QUICK_KAFKA_SECONDS * (3 if self.is_cluster else 1)
+        brokers = 3 if self.is_cluster else 1
         if name != "kafka":
             return START_SECONDS
-        if self.is_cluster:
-            return KAFKA_CLUSTER_START_SECONDS + JVMS_TIMES * self.seconds
-        return KAFKA_START_SECONDS + MAX_TIMES * self.seconds
+        if self.is_quick:
+            return QUICK_KAFKA_SECONDS * brokers
+        started, times = (KAFKA_CLUSTER_START_SECONDS, JVMS_TIMES) if self.is_cluster else (KAFKA_START_SECONDS, MAX_TIMES)
+        # The cold and the warm producer share one warm-up.
+        tools = {row.kind.replace("warm_", "perf_") for group in self.on(medium) for row in group.rows if kinds.warms_itself(row)}
+        return (started + self.warms_servers(medium) * times * min(self.seconds, SHORT_SECONDS)
+                + len(tools) * brokers * min(FIRST_REHEARSAL_SECONDS, self.warm_up_seconds))
 
     def has_time(self, group: Group, spent: float) -> bool:
         """Whether each group behind this one gets its first round in time, once so many seconds are spent."""
@@ -100,11 +120,11 @@ class Choice:
         """Preparing a medium and its servers."""
         if not self.has_load(medium):
             return KAFKA_CLUSTER_START_SECONDS
-        return self.warming(medium) + sum(map(self.start, self.running(self.on(medium))))
+        return self.warming(medium) + sum(self.start(name, medium) for name in self.running(self.on(medium)))
 
     def group(self, group: Group) -> float:
         """All rounds of a group, and the probes before them."""
-        measured = sum(self.cost(row) for round_ in self.group_rounds(group) for row, _ in self.pairs(group, round_))
+        measured = sum(self.cost(row, name, round_) for round_ in self.group_rounds(group) for row, name in self.pairs(group, round_))
         return PROBE_SECONDS + measured
 
     def whole(self) -> float:

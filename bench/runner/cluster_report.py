@@ -1,6 +1,6 @@
 """bench/CLUSTER.md: the targets and what was found, each group with its method, and the machine."""
 
-from . import commits, headlines, method, metrics, published, reference, report, table
+from . import commits, method, metrics, published, reference, report, table
 from .cluster_rows import ALONE, GROUPS
 from .results import Result
 from .row import OTHER, Group
@@ -20,6 +20,9 @@ METHODS = {
     "disk-perf": """Records of 100 B and 1 KB to six partitions, unthrottled, with the tool's defaults. Its JVM starts cold each
         time, and competes for the cores. The last column is bytes written to the device for each byte that a replica
         received, including what was still in the page cache when the load ended.""",
+    "disk-keyed": """`weir-bench keyed` with 50 producers and 10 consumers over 100 partitions, at full rate. Each has one connection
+        per leader. A producer draws 16 records of 1 KB with random keys and sends each leader its share in one request, with up to five
+        in flight per leader. The rate counts consumed records, and latency runs from a record's send until it is consumed.""",
     "produce": """Six partitions, with each request sent to the partition's leader. `16k` and `1m` are batches of 16 KB and 1 MB of records of 1 KB, on six
         connections with eight and two requests in flight on each; `one-64x1` is one record of 100 B per request on 64 connections.
         The last column is the smallest broker's data size as a percentage of the largest's when the load ended.""",
@@ -40,11 +43,10 @@ METHODS = {
 }
 
 METHOD = """The clusters stay up together and run the same load one at a time, in an order that is reversed each round. All figures
-in a row come from one run. Kafka uses the JVM flags of its start script, and each node is both broker and controller. It is warmed up
-for one to two minutes on each storage medium that has a load, and on disk by 30 to 150 discarded runs of ProducerPerformance, until
-its JIT compilers use less than 5 % of its CPU time. Its throughput may still be rising after that, which favours Weir.
+in a row come from one run. Kafka uses the JVM flags of its start script, and each node is both broker and controller. On disk it is
+warmed with each row's own load until its rate levels off, and in memory for up to two minutes.
 Figures are medians over the rounds; rates also show the minimum and maximum. Unless noted, CPU (user and system) and memory (RssAnon)
-are sums over the brokers. A MB is 10⁶ bytes of record values, not counting replication. [README.md](README.md#clusters) explains how to
+are sums over the brokers. On disk, CPU includes the kernel's writeback. A MB is 10⁶ bytes of record values, not counting replication. [README.md](README.md#clusters) explains how to
 reproduce the results."""
 
 
@@ -55,14 +57,14 @@ def newest(results: list[Result]) -> list[Result]:
     return [result for result in results if result.run == runs[result.row]]
 
 
-def text(results: list[Result], machine: dict[str, str], is_in_headline: bool = False) -> str:
+def text(results: list[Result], machine: dict[str, str]) -> str:
     """The report on what `newest` has taken."""
     summary = Summary(results)
     setup = SETUP.format(kafka=machine.get("Apache Kafka", ""), weir=machine.get("Weir", ""), cores=machine.get("cores", "?"))
     parts = ["# Weir compared with Apache Kafka: three brokers", report.filled(setup), _suspect(summary),
              "## Targets", targets(summary),
-             *(_group(group, results, summary, machine, is_in_headline) for group in (*GROUPS, ALONE)),
-             "## Method", report.filled(METHOD), method.circumstances(results, summary, machine, (*GROUPS, ALONE))]
+             *(_group(group, results, summary, machine) for group in (*GROUPS, ALONE)),
+             "## Method", report.filled(METHOD), method.warm_up_warning(summary), method.circumstances(results, summary, machine, (*GROUPS, ALONE))]
     return "\n\n".join(filter(None, parts)) + "\n"
 
 
@@ -93,14 +95,12 @@ def targets(summary: Summary) -> str:
     return table.render(header, [line[:len(header)] for line in lines])
 
 
-def _group(group: Group, results: list[Result], summary: Summary, machine: dict[str, str], is_in_headline: bool) -> str:
+def _group(group: Group, results: list[Result], summary: Summary, machine: dict[str, str]) -> str:
     own = [result for result in results if result.row in map(group.id, group.rows)]
     if not own:
         return ""
     how = METHODS[group.name].format(other=machine.get(OTHER, "another build"))
-    is_elsewhere = is_in_headline and any(row == own[0].row for row, _ in headlines.shown(summary))
-    figures = "See the first table of [RESULTS.md](RESULTS.md)." if is_elsewhere else table.group(group, summary, {})
     refused = [f"- `{result.row}`, {table.SERVERS[result.server]}, round {result.round}: {result.load['errors']:,} requests "
                f"were rejected, the last with error {result.load['error_code']}" for result in own if result.load.get("errors")]
     return "\n\n".join(filter(None, [f"## {group.title}", report.filled(f"{how} Commit `{own[0].commit}`, {report.rounds(group, summary)}:"),
-                                     figures, "\n".join(refused)]))
+                                     table.group(group, summary, {}), "\n".join(refused)]))

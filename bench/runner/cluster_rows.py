@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from .row import BROKERS, HOSTS, LOAD, LOAD_ON_DISK, NO_FLOOR, OTHER, Group, Row
-from .rows import CACHING, SHAPES, warm_produce
+from .row import BROKERS, HOSTS, KEYED, LOAD, LOAD_ON_DISK, NO_FLOOR, OTHER, Group, Row
+from .rows import BY_RECORD, CACHING, SHAPES, warm_produce
 from .targets import KAFKA, Of, Target, at_least, at_most
 
 # Each broker leads two.
@@ -38,8 +38,11 @@ ON_DISK = (at_least("records_per_s", 1.5, KAFKA), at_most("cpu_s_per_gb", 0.25, 
 
 GROUPS = (
     Group("disk-warm", "Kafka's ProducerPerformance from a warm client, on disk", "disk",
-          (warm_produce("1k-rf3", (*BROKERS, *HOSTS), ON_DISK, extra_seconds=15),), LOAD_ON_DISK),
+          (warm_produce("1k-rf3", (*BROKERS, *HOSTS), ON_DISK, extra_seconds=5),), LOAD_ON_DISK),
     Group("disk-perf", "Kafka's ProducerPerformance from a cold client, on disk", "disk", _perf(*ON_DISK), LOAD_ON_DISK),
+    Group("disk-keyed", "50 keyed producers and 10 consumers over 100 partitions, on disk", "disk", (
+        _row("top-rf3", "keyed", {}, at_least("records_per_s", 2, KAFKA), at_most("cpu_s_per_gb", 0.25, KAFKA), partitions=100,
+             extra_seconds=5, **BY_RECORD),), KEYED),
     Group("produce", "Produce, native load", "tmpfs", (
         _produce("16k", BATCHES, 5),
         _produce("1m", SHAPES["1m"] | {"connections": PARTITIONS}, 3),

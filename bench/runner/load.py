@@ -117,8 +117,8 @@ class Topic:
         if is_running(self._server):
             call("delete-topic", "--server", self._server.listens, "--topic", self.name)
 
-    def device_writes(self) -> AbstractContextManager[dict[str, int]]:
-        """Counts the bytes that a load on this topic has written to the device."""
+    def device_writes(self) -> AbstractContextManager[dict[str, float]]:
+        """Counts the bytes that a load on this topic has written to the device, and the kernel's CPU time for that."""
         return device.writes([broker.data for broker in members(self._server)], self.name)
 
     def options(self) -> list[object]:

@@ -15,6 +15,8 @@ GB = 10**9
 # What a measurement may have lying about, its warming included, and what it may count.
 MAX_DATA = 6 * GB
 MAX_MEASURED = 4 * GB
+# The machine's disk has room for long rounds: so many bytes, and this share of its free space.
+MAX_MEASURED_ON_DISK, DISK_SHARE = 24 * GB, 0.4
 # What is left free for the servers' own memory.
 SPARE_MEMORY = 2 * GB
 
@@ -45,6 +47,12 @@ class Medium:
         if self.name != "tmpfs":
             return free
         return min(free, machine.memory("MemAvailable") + self.ballast.held() - SPARE_MEMORY)
+
+    def max_measured(self) -> int:
+        """The bytes after which a measurement ends early."""
+        room = self.room()
+        usual = min(MAX_MEASURED, room * MAX_MEASURED // MAX_DATA)
+        return max(usual, min(MAX_MEASURED_ON_DISK, int(room * DISK_SHARE))) if self.name == "disk" else usual
 
     def check_room(self, needed: int) -> None:
         if self.room() < needed:

@@ -9,10 +9,10 @@ METHOD = """\
 ## Method
 
 In each round the servers run the same load one at a time, and the order changes between rounds. Kafka runs from its
-published jars with its default settings and the JVM flags of its start script. It is warmed up on each storage medium
-for 9 to 12 times the duration of a native (`weir-bench`) load, and by discarded runs of the perf tools. Its throughput
-may still be rising after that, which favours Weir. With `--published`, native loads are measured for 1.5 s, and
-end-to-end latency and ProducerPerformance for about 3 s; other runs measure for twice as long. "In memory" means on
+published jars with its default settings and the JVM flags of its start script. Before the perf tools and the keyed
+load, it serves short, discarded runs of the same load until its rate has levelled off and its JIT compilers use less
+than 5 % of its CPU time, or until a time limit. Before other loads it is warmed for up to 36 s. Each table states the
+number and the measured length of its rounds; a round ends early if it would fill the disk. "In memory" means on
 tmpfs. [README.md](README.md) explains how to reproduce the results; `--only GROUP/ROW` selects a single row.
 
 Figures are medians over the rounds; rates also show the minimum and maximum. CPU is the server's user and system time,
@@ -21,7 +21,8 @@ saturate the cores, the rate reflects how they share them, and the CPU column sh
 
 *Written/received* is the bytes written to the block device for each byte of record batches received. The filesystem is
 synced before and after each load, so it includes what a broker left in the page cache. That last sync is not part of the
-rate, and the CPU of the kernel's writeback threads is not counted for any server."""
+rate. In tables with *writeback CPU %*, the CPU of every server includes that share: the time of the kernel's worker and
+journal threads during the load, and of the last sync."""
 
 SERVERS = {
     "weir": "*Weir* uses its default settings: it acknowledges acks=all after the sync.",
@@ -30,8 +31,9 @@ SERVERS = {
     "weir-encrypted": "*Weir, encrypted* has `weir.encryption.key.file`: its files are encrypted, and a fetch cannot use `sendfile`.",
     "floor": "The *floor* is a minimal server that only validates, writes and responds. It shows the baseline cost "
              "of any broker on this machine. It never syncs.",
-    "floor-durable": "The *durable floor* is a minimal server that validates the received batches, makes one `O_DIRECT | O_DSYNC` "
-                     "write into a pre-written file, and responds. It keeps no log and serves no reads.",
+    "floor-durable": "The *durable floor* is a minimal server that acknowledges after one `O_DIRECT | O_DSYNC` write per commit round. "
+                     "It serves consumers from memory and writes its logs in the background. It has no recovery, replication, "
+                     "idempotence or limits.",
     "redis": "*Redis* has `appendonly yes` and `appendfsync always`: like Weir, it replies after the sync.",
 }
 MACHINE = ("processor", "cores", "memory", "kernel", "disk", "Java", "Redis")
@@ -39,7 +41,13 @@ MACHINE = ("processor", "cores", "memory", "kernel", "disk", "Java", "Redis")
 
 def text(results: list[Result], summary: Summary, machine: dict[str, str], doubts: dict[tuple[str, str], str]) -> str:
     """All of it; what there is nothing to say about is left out."""
-    return "\n\n".join(filter(None, [METHOD, _marks(results, doubts), circumstances(results, summary, machine, rows.GROUPS)]))
+    return "\n\n".join(filter(None, [METHOD, warm_up_warning(summary), _marks(results, doubts), circumstances(results, summary, machine, rows.GROUPS)]))
+
+
+def warm_up_warning(summary: Summary) -> str:
+    """Empty if every warm-up ran until Kafka's rate had levelled off."""
+    found = ", ".join(f"`{row}`" for row in summary.still_warming())
+    return f"**Kafka's warm-up ended before its rate had levelled off, which favours Weir**, in {found}." if found else ""
 
 
 def circumstances(results: list[Result], summary: Summary, machine: dict[str, str], groups: tuple[Group, ...]) -> str:

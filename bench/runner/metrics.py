@@ -23,6 +23,9 @@ METRICS = {
     "cpu_us": Metric("CPU µs/request", 1),
     "cpu_s_per_gb": Metric("CPU s/GB", 2),
     "mb_per_core_s": Metric("MB/s per core", 0, True),
+    "records_per_cpu_s": Metric("records/CPU s", 0, True),
+    "writeback_share": Metric("writeback CPU %", 0),
+    "consumed_percent": Metric("consumed %", 0, True),
     "user_share": Metric("user CPU %", 0),
     "broker_cores": Metric("broker cores", 2),
     "client_cores": Metric("client cores", 2),
@@ -79,6 +82,8 @@ def _rates(load: dict) -> dict:
              "errors": load.get("errors", 0)}
     if load.get("requests"):
         rates["requests_per_s"] = load["requests"] / seconds
+    if load.get("acknowledged_bytes"):
+        rates["consumed_percent"] = 100 * load["payload_bytes"] / load["acknowledged_bytes"]
     if "records_per_s" in load:
         rates["mb_per_s"] *= load["records_per_s"] / rates["records_per_s"]
         rates["records_per_s"] = load["records_per_s"]
@@ -94,7 +99,11 @@ def _resources(load: dict) -> dict:
     seconds = load.get("seconds")
     found = {}
     if broker and seconds:
-        cpu = broker["user"] + broker["system"]
+        # Writeback is counted over the load's warm-up too, and the broker's own time is not.
+        writeback = load.get("writeback_cpu_seconds", 0) * seconds / (seconds + load.get("warm_seconds", 0))
+        cpu = broker["user"] + broker["system"] + writeback
+        if cpu and "writeback_cpu_seconds" in load:
+            found["writeback_share"] = 100 * writeback / cpu
         found["broker_cores"] = cpu / seconds
         found["user_share"] = 100 * broker["user"] / cpu if cpu else None
         found["peak_mb"] = broker["rss_anon_peak"] / 1e6
@@ -103,6 +112,7 @@ def _resources(load: dict) -> dict:
         if load.get("payload_bytes"):
             found["cpu_s_per_gb"] = cpu / load["payload_bytes"] * 1e9
             found["mb_per_core_s"] = load["payload_bytes"] / cpu / 1e6 if cpu else None
+            found["records_per_cpu_s"] = load["records"] / cpu if cpu else None
     if load.get("received_bytes"):
         found["written_ratio"] = load["device_bytes"] / load["received_bytes"]
     if client and seconds:

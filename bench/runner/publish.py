@@ -20,7 +20,7 @@ def publish(directory: Path) -> None:
     _say_what_is_left_out(results.all, taken, directory)
     summary = Summary(taken)
     of_cluster = cluster_report.newest(Results(directory / paths.CLUSTER).all)
-    headline = Summary(taken + [each for each in of_cluster if (each.row, each.commit) == (headlines.CLUSTER_ROW, commit)])
+    headline = Summary(taken + [each for each in of_cluster if each.row in headlines.CLUSTER_ROWS and each.commit == commit])
     drawn = charts.draw(summary, results.machine, headline)
     text = report.text(taken, results.machine, drawn, headline)
     if commit.endswith(machine.CHANGES):
@@ -41,11 +41,11 @@ def publish_cluster(directory: Path, is_trial: bool) -> None:
         raise Failure("there are no saved results")
     stays_aside = is_trial or any(result.commit.endswith(machine.CHANGES) for result in taken)
     file = directory / paths.CLUSTER_REPORT.name if stays_aside else paths.CLUSTER_REPORT
-    # RESULTS.md has the cluster's headline row, if it is a report on the same commit.
+    # RESULTS.md has the cluster's headline rows, if it is a report on the same commit.
     single = Results(directory.parent).all if directory.name == paths.CLUSTER and not stays_aside else []
     is_in_headline = bool(single and commits.newest(single)[0].commit == taken[0].commit and paths.REPORT.exists()
                           and f"`{taken[0].commit}`" in paths.REPORT.read_text())
-    file.write_text(cluster_report.text(taken, results.machine, is_in_headline))
+    file.write_text(cluster_report.text(taken, results.machine))
     if is_in_headline:
         publish(directory.parent)
     print(cluster_report.targets(Summary(taken)))

@@ -1,10 +1,11 @@
-"""What `bench/run.py --published` measures, and what the report calls it."""
+"""What `bench/run.py --published` and `--write-path` measure, and what the report calls it."""
 
+from . import rows
 from .row import BROKERS, DURABLE_FLOOR, HOSTS, REDIS, Group, Row
 
 SERVERS = (*BROKERS, *HOSTS, DURABLE_FLOOR, REDIS)
 # The default of --seconds.
-SECONDS = 1.5
+SECONDS = 30.0
 
 # For RESULTS.md.
 NAMES = {
@@ -12,15 +13,19 @@ NAMES = {
     "memory/idle": "Idle broker",
     "disk-warm/1k": "Kafka's ProducerPerformance, records of 1 KB, warm client, on disk",
     "disk-warm/100b": "Kafka's ProducerPerformance, records of 100 B, warm client, on disk",
+    "disk-warm/1k-lz4": "Kafka's ProducerPerformance, records of 1 KB, lz4, warm client, on disk",
+    "disk-warm/100b-lz4": "Kafka's ProducerPerformance, records of 100 B, lz4, warm client, on disk",
     "disk-perf/100b-default-acks-all": "Kafka's ProducerPerformance, records of 100 B, cold client, on disk",
     "disk-perf/1k-default-acks-all": "Kafka's ProducerPerformance, records of 1 KB, cold client, on disk",
-    "disk-sustained/5gb": "Kafka's ProducerPerformance over 5 GB, on disk",
     "disk-consume/cached": "Kafka's ConsumerPerformance, cached",
     "disk-consume/uncached": "Kafka's ConsumerPerformance, uncached",
-    "disk-tls/produce": "Kafka's ProducerPerformance over TLS, on disk",
+    "disk-tls/produce": "Kafka's ProducerPerformance over TLS, records of 1 KB, on disk",
+    "disk-tls/produce-100b": "Kafka's ProducerPerformance over TLS, records of 100 B, on disk",
     "disk-tls/consume": "Kafka's ConsumerPerformance over TLS, cached",
     "disk-keyed/top": "50 keyed producers with consumers, at full rate, on disk",
     "disk-keyed/half": "50 keyed producers with consumers, at half of Kafka's top rate, on disk",
+    **{group.id(row): f"The keyed load, shape `{row.name}`, on disk" for group in rows.GROUPS if group.name == "disk-shapes"
+       for row in group.rows},
     "disk-produce/16k-1x5": "Produce, one connection with five 16 KB requests in flight, on disk",
     "disk-produce/16k-4x8": "Produce, four connections with eight 16 KB requests in flight, on disk",
     "disk-end-to-end/1k": "End-to-end latency, 1,000 records/s, acks=all, on disk",
@@ -41,7 +46,13 @@ NAMES = {
 ROWS = tuple(row for row in NAMES if not row.startswith(("native-", "memory/")))
 
 # For CLUSTER.md. The loads in memory are only in a full run: they need Kafka to be warmed a second time.
-CLUSTER_ROWS = ("disk-warm/1k-rf3", "disk-perf/100b", "disk-perf/1k", "failover/kill", "idle/3000")
+CLUSTER_ROWS = ("disk-warm/1k-rf3", "disk-perf/100b", "disk-perf/1k", "disk-keyed/top-rf3", "failover/kill", "idle/3000")
+
+# The published rows that have the write path's targets. They compare defaults only.
+WRITE_PATH_ROWS = tuple(row for row in ROWS if row.startswith(
+    ("disk-warm/", "disk-perf/", "disk-consume/", "disk-tls/produce", "disk-keyed/", "disk-shapes/")))
+WRITE_PATH_CLUSTER_ROWS = ("disk-warm/1k-rf3", "disk-keyed/top-rf3")
+WRITE_PATH_SERVERS = rows.WITH_FLOOR
 
 
 def name(group: Group, row: Row) -> str:

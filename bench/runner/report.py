@@ -2,7 +2,7 @@
 
 import textwrap
 
-from . import behind, compare, disks, headlines, kinds, method, paths, reached, reference, rows, table
+from . import behind, compare, disks, headlines, kinds, method, paths, published, reached, reference, rows, table
 from .charts import Drawing
 from .results import Result
 from .row import Group
@@ -10,7 +10,7 @@ from .summary import Summary
 
 
 def text(results: list[Result], machine: dict[str, str], drawn: list[Drawing], headline: Summary) -> str:
-    """The report on the results of one commit, with these charts. `headline` includes the cluster's row."""
+    """The report on the results of one commit, with these charts. `headline` includes the cluster's rows."""
     summary = Summary(results)
     doubts = reference.doubts(summary)
     marks = dict.fromkeys(doubts, " †")
@@ -38,18 +38,18 @@ def _headline(summary: Summary) -> str:
     if not (figures := headlines.figures(summary)):
         return ""
     return "\n\n".join([f"## {headlines.TITLE}", f"![{headlines.TITLE}]({paths.CHARTS.name}/{headlines.CHART})", figures,
-                        filled(headlines.METHOD + _cluster_warning(summary)), f"To reproduce:\n\n```\n{headlines.COMMAND}\n```"])
+                        filled(headlines.method(summary) + _cluster_warning(summary)), f"To reproduce:\n\n```\n{headlines.COMMAND}\n```"])
 
 
 def _cluster_warning(summary: Summary) -> str:
-    found = reference.doubts(summary).get((headlines.CLUSTER_ROW, "kafka"))
+    found = reference.doubts(summary).get((headlines.CLUSTER_PRODUCE, "kafka"))
     return f" **The ratios for three brokers may favour Weir**: Kafka was slower than on an idle machine ({found})." if found else ""
 
 
 def _targets(groups: list[Group], summary: Summary) -> str:
     lines = [[group.id(row), *str(verdict).split(": ")] for group in groups for row, verdict in reached.verdicts(group, summary)]
-    note = filled("""In this table, a ratio is Weir's result divided by the target's baseline. If the durable floor itself misses a rate target, the
-        target is relative to that floor.""")
+    note = filled("""In this table, a ratio is Weir's result divided by the target's baseline. If the durable floor itself misses a
+        target for rate or CPU, the target is relative to that floor.""")
     return f"## Targets\n\n{note}\n\n{table.render(['row', 'target', 'Weir'], lines)}" if lines else ""
 
 
@@ -62,12 +62,10 @@ def _behind(groups: list[Group], summary: Summary, marks: dict[tuple[str, str], 
 
 def _group(group: Group, summary: Summary, marks: dict[tuple[str, str], str], drawn: list[Drawing]) -> str:
     charts = [f"![{each.title}]({paths.CHARTS.name}/{each.file})" for each in drawn if each.group == group.name]
-    above = headlines.shown(summary)
-    moved = ", ".join(f"`{row.name}`" for row in group.rows if (group.id(row), "weir") in above)
+    is_published = all(group.id(row) in published.ROWS for row in group.rows if group.id(row) in summary.rows())
+    command = f"bench/run.py {'--published ' if is_published else ''}--only {group.name}"
     return "\n\n".join(filter(None, [f"## {group.title}", filled(group.method or disks.DESCRIPTIONS.get(group.medium, "")),
-                                     f"`bench/run.py --only {group.name}`, {rounds(group, summary)}"
-                                     + (f". The brokers' figures for {moved} are in the first table." if moved else ":"),
-                                     table.group(group, summary, marks, above), *charts]))
+                                     f"`{command}`, {rounds(group, summary)}:", table.group(group, summary, marks), *charts]))
 
 
 def filled(paragraph: str) -> str:
@@ -77,8 +75,4 @@ def filled(paragraph: str) -> str:
 
 def rounds(group: Group, summary: Summary) -> str:
     """How many a group has had, in words."""
-    counts = {summary.rounds(group.id(row), server) for row in group.rows for server in row.servers} - {0}
-    if not counts:
-        return "no rounds"
-    least, most = min(counts), max(counts)
-    return table.count(least, "round") if least == most else f"{least} to {most} rounds"
+    return table.rounds(summary, [(group.id(row), server) for row in group.rows for server in row.servers])

@@ -11,7 +11,7 @@ OTHER = "weir-other"
 ENCRYPTED = "weir-encrypted"
 # Redis with a sync before each reply; only rows of its protocol have it.
 REDIS = "redis"
-# The bare server with one synced write per round of requests. It serves no fetches.
+# The bare server with one synced write per commit round.
 DURABLE_FLOOR = "floor-durable"
 # These are topic settings on another server, by its name. Only ProducerPerformance rows have them.
 SYNCED_KAFKA, UNSYNCED_WEIR = "kafka-synced", "weir-unsynced"
@@ -23,6 +23,13 @@ NISSHI, NISSHI_MEMORY = "nisshi", "nisshi-memory"
 OPTIONAL = (NISSHI, NISSHI_MEMORY)
 OPTIONAL_KINDS = ("produce", "end_to_end", "perf_produce")
 OPTIONAL_MAX_PARTITIONS, OPTIONAL_MAX_CONNECTIONS = 10, 100
+# Up to this --seconds, warm-ups scale with it, and a load with a `times` above 1 runs longer.
+SHORT_SECONDS = 3.0
+
+
+def duration(seconds: float, times: float) -> float:
+    """How long a load is measured in rounds of `seconds`. Short rounds are stretched for a tail latency or a JVM's start."""
+    return max(seconds * min(times, 1), min(seconds, SHORT_SECONDS) * times)
 
 
 @dataclass(frozen=True)
@@ -45,7 +52,7 @@ class Row:
     max_rounds: int = 99
     # Whether a first measurement is thrown away: something that warming does not reach.
     has_rehearsal: bool = False
-    # What a measurement takes beside the measured time, and how often it takes that.
+    # What a measurement takes beside the measured time, and the factor of `duration`.
     extra_seconds: float = 1.5
     times: float = 1
     # Whether the load goes to a listener with TLS. Another build of Weir may have none.
@@ -68,7 +75,8 @@ class Row:
 # Columns of a group of loads; "rate" and "cpu" are the row's own.
 LOAD = ("rate", "p50_ms", "p99_ms", "cpu", "user_share", "broker_cores", "client_cores", "peak_mb")
 PER_CORE = ("rate", "mb_per_core_s", "p50_ms", "p99_ms", "user_share", "broker_cores", "client_cores", "peak_mb")
-LOAD_ON_DISK = (*LOAD, "written_ratio")
+LOAD_ON_DISK = (*LOAD, "writeback_share", "written_ratio")
+KEYED = (*LOAD_ON_DISK, "consumed_percent")
 
 
 @dataclass(frozen=True)

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from .disks import SLOW, XFS
-from .row import ALL, BROKERS, DURABLE_FLOOR, ENCRYPTED, HOSTS, LOAD_ON_DISK, NO_FLOOR, PER_CORE, REDIS, Group, Row
+from .row import ALL, BROKERS, DURABLE_FLOOR, ENCRYPTED, HOSTS, KEYED, LOAD_ON_DISK, NO_FLOOR, PER_CORE, REDIS, Group, Row
 from .targets import BETTER_OF_BOTH, FLOOR, KAFKA, ONE_DSYNC, SYNCED, Of, Target, at_least, at_most
 
 MB = 1 << 20
@@ -135,19 +135,23 @@ def _half_rate(_: str) -> tuple[Target, ...]:
     return (at_most("p99_ms", 1 / 2, KAFKA),)
 
 
-LATENCY_AND_CPU = (at_most("p50_ms", 1, KAFKA), at_most("p99_ms", 1, KAFKA), at_most("cpu_s_per_gb", 0.45, KAFKA))
-HALF_THE_CPU = at_most("cpu_s_per_gb", 0.5, KAFKA)
-RATE_AT_HALF_THE_CPU = (at_least("records_per_s", 1, KAFKA), HALF_THE_CPU)
+def _rate(factor: float) -> Target:
+    return at_least("records_per_s", factor, KAFKA, of_durable_floor=0.9)
+
+
+def _cpu(factor: float) -> Target:
+    return at_most("cpu_s_per_gb", factor, KAFKA, of_durable_floor=1.5)
+
+
+PERF_TARGETS = (_rate(1), at_most("p50_ms", 1, KAFKA), at_most("p99_ms", 1, KAFKA), _cpu(0.5))
 BY_RECORD = {"rate": "records_per_s", "cpu": "cpu_s_per_gb"}
-
-
-def _defaults_on_disk(factor: float) -> tuple[Target, ...]:
-    return (at_least("records_per_s", factor, KAFKA, of_durable_floor=0.95), *LATENCY_AND_CPU)
+WITH_FLOOR = (*BROKERS, DURABLE_FLOOR)
+SMALL, LZ4 = {"record_bytes": 100}, {"properties": ("compression.type=lz4",)}
 
 
 def _perf_on_disk() -> tuple[Row, ...]:
     """Only the tool's defaults have targets."""
-    return tuple(replace(row, servers=(*ALL, DURABLE_FLOOR), targets=_defaults_on_disk(1.1))
+    return tuple(replace(row, servers=(*ALL, DURABLE_FLOOR), targets=PERF_TARGETS)
                  if row.name.endswith("default-acks-all") else row for row in _perf(lambda _: ()))
 
 
@@ -159,7 +163,19 @@ def warm_produce(name: str, servers: tuple[str, ...], targets: tuple[Target, ...
 
 def _warm_consume(name: str, is_uncached: bool = False, **more) -> Row:
     return Row(name, "perf_consume", BROKERS, {"record_bytes": 1000, "expected": 200_000, "is_warm": True, "is_uncached": is_uncached},
-               targets=RATE_AT_HALF_THE_CPU, times=2, **BY_RECORD, **more)
+               targets=(_rate(1),), times=2, **BY_RECORD, **more)
+
+
+def _keyed_shapes() -> tuple[Row, ...]:
+    """Each differs from `disk-keyed/top` in one dimension. Deleting 2,000 partitions takes a while, so they come last."""
+    # With the default of 1 MiB, one consumer per partition could not keep up with 50 producers.
+    few = {"partition_fetch_bytes": 16 * MB}
+    shapes = (("record-100b", 100, SMALL), ("record-10k", 100, {"record_bytes": 10_000}),
+              ("record-1m", 100, {"record_bytes": 10**6, "request_records": 1, "producers": 10}),
+              ("producers-1", 100, {"producers": 1}), ("producers-200", 100, {"producers": 200}),
+              ("partitions-1", 1, few), ("partitions-6", 6, few), ("partitions-2000", 2000, {}))
+    return tuple(Row(name, "keyed", WITH_FLOOR, load, partitions, (_cpu(0.6),), extra_seconds=2 + partitions / 200, **BY_RECORD)
+                 for name, partitions, load in shapes)
 
 
 def _transactions(servers: tuple[str, ...], *latencies: str) -> tuple[Row, ...]:
@@ -209,39 +225,43 @@ GROUPS = (
     Group("consumer-group", "KIP-848 consumer group: 1,000 members over 10,000 partitions", "disk", (
         Row("1000", "large_group", BROKERS, {"members": 1000}, 10_000, GROUP_TARGETS, max_rounds=2, extra_seconds=80, times=0),),
           tuple(target.metric for target in GROUP_TARGETS)),
-    # First, because it also warms Kafka for the shorter rows.
-    Group("disk-sustained", "Kafka's ProducerPerformance over 5 GB, on disk", "disk", (
-        warm_produce("5gb", BROKERS, LATENCY_AND_CPU, {"bytes": 5 * 10**9}, max_rounds=2, times=0, extra_seconds=47),), LOAD_ON_DISK,
-          "Five million records of 1 KB at full rate, from the warm client."),
     Group("disk-warm", "Kafka's ProducerPerformance from a warm client, on disk", "disk", (
-        warm_produce("1k", (*BROKERS, *HOSTS, DURABLE_FLOOR), _defaults_on_disk(1)),
-        warm_produce("100b", (*BROKERS, DURABLE_FLOOR), _defaults_on_disk(1), {"record_bytes": 100})), LOAD_ON_DISK,
+        warm_produce("1k", (*BROKERS, *HOSTS, DURABLE_FLOOR), PERF_TARGETS), warm_produce("100b", WITH_FLOOR, PERF_TARGETS, SMALL),
+        warm_produce("1k-lz4", WITH_FLOOR, PERF_TARGETS, LZ4), warm_produce("100b-lz4", WITH_FLOOR, PERF_TARGETS, SMALL | LZ4)),
+          LOAD_ON_DISK,
           """The tool's defaults, six partitions, at full rate. One JVM runs the tool for all servers, and the first runs are
-          discarded. Each run is sized by that server's previous rate, so that all take about the same time."""),
+          discarded. Each run is sized by that server's previous rate, so that all take about the same time. The `lz4` rows
+          set `compression.type`; the tool's values are random letters, which hardly compress."""),
     Group("disk-perf", "Kafka's ProducerPerformance from a cold client, on disk", "disk", _perf_on_disk(), LOAD_ON_DISK,
           """Each run starts a new JVM, as the tool's script does, and sends the same number of records at full rate. The JVM
           compiles during much of a run, so the rate depends on the run's length."""),
     Group("disk-consume", "Kafka's ConsumerPerformance, on disk", "disk",
           (_warm_consume("cached"), _warm_consume("uncached", is_uncached=True)),
-          method="""The warm client reads records of 1 KB that were just written in batches of 16 KB and synced. For `uncached`, the
+          method="""The warm client reads up to 4 GB of 1 KB records that were just written in batches of 16 KB and synced. For `uncached`, the
           topic's files are first evicted from the page cache; a virtual disk's host may still cache them. The rate excludes the
           time to join the group."""),
     Group("disk-tls", "Kafka's perf tools over TLS, on disk", "disk",
-          (warm_produce("produce", BROKERS, RATE_AT_HALF_THE_CPU, has_tls=True), _warm_consume("consume", has_tls=True)),
-          method="The loads of `disk-warm/1k` and `disk-consume/cached`, with each broker's TLS defaults and the same certificate."),
+          (warm_produce("produce", BROKERS, PERF_TARGETS, has_tls=True),
+           warm_produce("produce-100b", BROKERS, PERF_TARGETS, SMALL, has_tls=True), _warm_consume("consume", has_tls=True)), LOAD_ON_DISK,
+          """The loads of `disk-warm/1k`, `disk-warm/100b` and `disk-consume/cached`, with each broker's TLS defaults and the same
+          certificate."""),
     Group("disk-keyed", "50 keyed producers and 10 consumers over 100 partitions, on disk", "disk", (
-        Row("top", "keyed", BROKERS, partitions=100, has_rehearsal=True, **BY_RECORD),
-        Row("half", "keyed", BROKERS, {"half_of": "disk-keyed/top", "expected": 50_000}, 100,
-            (at_most("p99_ms", 1, KAFKA), HALF_THE_CPU), times=2, **BY_RECORD)), LOAD_ON_DISK,
+        Row("top", "keyed", WITH_FLOOR, {}, 100, (_rate(2.5), _cpu(0.25)), **BY_RECORD),
+        Row("half", "keyed", WITH_FLOOR, {"half_of": "disk-keyed/top", "expected": 50_000}, 100,
+            (at_most("p50_ms", 0.25, KAFKA), at_most("p99_ms", 0.33, KAFKA), _cpu(0.4)), times=2, **BY_RECORD)), KEYED,
           """`weir-bench keyed`: each request has 16 records of 1 KB with random keys, in about 15 batches, with acks=all and without
           idempotence. Each consumer fetches ten partitions, without a group or fetch session. `top` keeps five requests in flight
           per producer; `half` sends half of Kafka's median rate in the rounds of `top` so far. The rate counts consumed records,
-          and latency runs from a record's scheduled send time until it is consumed."""),
+          and latency runs from a record's scheduled send time until it is consumed. *Consumed %* is relative to the acknowledged
+          records: below 100, the consumers fell behind."""),
+    Group("disk-shapes", "The keyed load in other shapes, on disk", "disk", _keyed_shapes(), KEYED,
+          """The load of `disk-keyed/top` with another record size, number of producers or number of partitions. `record-1m` has ten
+          producers and one record per request. With 1 and 6 partitions, each has its own consumer, which fetches up to 16 MiB."""),
     Group("disk-produce", "Produce, native load, on disk, acks=all", "disk", (
         # As many in flight as Kafka's producers have at most, so that a sync has something beside it.
         Row("1m", "produce", ALL, SHAPES["1m"] | {"in_flight": 5, "acks": "all"}, 4,
             (at_least("mb_per_s", 0.8, SYNCED),), ("sync",), cpu="cpu_s_per_gb"),
-        _in_flight(1, 5), _in_flight(4, 8),
+        *(replace(row, servers=(*row.servers, DURABLE_FLOOR)) for row in (_in_flight(1, 5), _in_flight(4, 8))),
         *(Row(f"16k-over-{count}", "produce", ("kafka", "weir", "weir-caching"),
               SHAPES["16k"] | {"in_flight": 64, "acks": "all"}, count,
               (at_least("mb_per_s", 0.5, Of(row="disk-produce/16k-over-10")),) if count == 1000 else (),

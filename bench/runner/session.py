@@ -38,7 +38,8 @@ class Session:
                         self._progress.done(self._choice.warming(name))
                         medium = media.medium(name, ballast)
                         self._on(Arena(medium, self._choice.is_quick, self._choice.seconds, self._median,
-                                       self._choice.is_cluster, any(row.has_tls for group in groups for row in group.rows)), groups, show)
+                                       self._choice.is_cluster, any(row.has_tls for group in groups for row in group.rows),
+                                       self._choice.warm_up_seconds), groups, show)
         finally:
             self._progress.close()
 
@@ -48,8 +49,8 @@ class Session:
                 for name in self._choice.running([group]):
                     if name not in arena.servers:
                         self._progress.step(f"{arena.medium.name}: starting and warming {name}")
-                        arena.server(name, self._progress.say, self._choice.has_load(arena.medium.name))
-                        self._progress.done(self._choice.start(name))
+                        arena.server(name, self._progress.say, self._choice.warms_servers(arena.medium.name))
+                        self._progress.done(self._choice.start(name, arena.medium.name))
                 self._progress.step(f"{arena.medium.name}: probing the hardware")
                 arena.probes.take()
                 self._progress.done(arena.probes.cost())
@@ -93,7 +94,7 @@ class Session:
         result = Result(self.run_id, self._commit, id_, name, round_ + 1, round(time.time(), 1), load,
                         dict(arena.probes.latest), error)
         self._results.add(result)
-        self._progress.done(self._choice.cost(row), line(row, result))
+        self._progress.done(self._choice.cost(row, name, round_), line(row, result))
         if not error and (kept := arena.settle(name)):
             self._progress.say(kept)
 

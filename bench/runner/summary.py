@@ -40,6 +40,14 @@ class Summary:
     def rounds(self, row: str, server: str) -> int:
         return len(self._good.get((row, server), []))
 
+    def seconds(self, row: str, server: str) -> list[float]:
+        """How long each round measured, if it was a load."""
+        return [result.load["seconds"] for result in self._good.get((row, server), []) if "seconds" in result.load]
+
+    def still_warming(self) -> list[str]:
+        """The rows in which Kafka's rate had not levelled off when its warm-up ended."""
+        return [row for (row, _), results in self._good.items() if any(result.load.get("is_still_warming") for result in results)]
+
     def values(self, row: str, server: str, metric: str) -> list[float]:
         return [each[metric] for each in self._values.get((row, server), []) if metric in each]
 

@@ -1,7 +1,5 @@
 """Tables that read well as text and as Markdown."""
 
-from collections.abc import Container
-
 from . import metrics
 from .metrics import METRICS
 from .results import Result
@@ -26,13 +24,13 @@ def render(header: list[str], rows: list[list[str]], left: int = 2) -> str:
     return "\n".join([one(header), f"| {' | '.join(rule)} |", *map(one, rows)])
 
 
-def group(group_: Group, summary: Summary, marks: dict[tuple[str, str], str], without: Container[tuple[str, str]] = ()) -> str:
+def group(group_: Group, summary: Summary, marks: dict[tuple[str, str], str]) -> str:
     """A group's figures, medians with the spread of the rate; `marks` follow the servers' names."""
     header = ["row", "server", *(title(name) for name in group_.columns)]
     lines = []
     for row in group_.rows:
         for name in row.measured():
-            if not summary.has(group_.id(row), name) or (group_.id(row), name) in without:
+            if not summary.has(group_.id(row), name):
                 continue
             lines.append([row.name, SERVERS[name] + marks.get((group_.id(row), name), ""),
                           *(_cell(summary, group_.id(row), name, row, column) for column in group_.columns)])
@@ -57,6 +55,17 @@ def line(row: Row, result: Result) -> str:
 def count(number: int, noun: str) -> str:
     """The number and the noun, in the singular or plural."""
     return f"{number} {noun}{'' if number == 1 else 's'}"
+
+
+def rounds(summary: Summary, measured: list[tuple[str, str]]) -> str:
+    """How many rounds these rows and servers have had, and how long the rounds really were."""
+    if not (counts := {summary.rounds(*key) for key in measured} - {0}):
+        return "no rounds"
+    text = count(min(counts), "round") if len(counts) == 1 else f"{min(counts)} to {max(counts)} rounds"
+    if not (seconds := [each for key in measured for each in summary.seconds(*key)]):
+        return text
+    ends = dict.fromkeys(f"{end:.0f}" if end >= 10 else f"{end:.2g}" for end in (min(seconds), max(seconds)))
+    return f"{text} of {' to '.join(ends)} s"
 
 
 def title(column: str) -> str:

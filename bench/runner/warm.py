@@ -1,15 +1,13 @@
 """Warming: a JIT needs half a minute of load before a JVM is as fast as it gets, and every server has first times."""
 
 import time
-from collections.abc import Callable
 from functools import partial
 
 from .cluster import Cluster
 from .load import Topic, call, on, over_tls
-from .row import DURABLE_FLOOR, REDIS
-from .sampler import compiler_cpu, cpu
+from .row import REDIS
 
-# Multiples of the run's --seconds.
+# Multiples of the arena's `short_seconds`.
 JVM_TIMES, MAX_TIMES = 9, 12
 JVM_QUICK_SECONDS = 12
 # Three of them compile the same code on the same cores, and their rates can look steady long before that is done.
@@ -26,13 +24,11 @@ FETCHES = (("--fetch-bytes", 16384, "--connections", 8), ("--fetch-bytes", 4 << 
 MAX_BYTES = 10**9
 # Deleted topics are freed with a delay, so each produce may fill only this fraction of the medium.
 MAX_SHARE = 1 / 40
-# A JVM is warm when its JIT compilers use less than this share of its CPU time, over `READINGS` runs.
-COMPILER_SHARE = 0.05
 
 
 def warm(server, is_quick: bool, room: int, run_seconds: float, has_tls: bool = False) -> str:
     """Loads a server, or its listener with TLS, until its rate is steady; says how that went."""
-    if server.name in (REDIS, DURABLE_FLOOR):
+    if server.name == REDIS:
         return f"{server.name} started"
     max_bytes, options = min(MAX_BYTES, int(room * MAX_SHARE)), over_tls(server) if has_tls else []
     is_jvm = server.name == "kafka"
@@ -50,21 +46,6 @@ def warm(server, is_quick: bool, room: int, run_seconds: float, has_tls: bool = 
         if spent > max(least, max_times * run_seconds):
             shown = ", ".join(f"{produced:.0f}" for produced, _ in readings[-READINGS:])
             return f"{server.name} was not steady after {spent:.0f} s: {shown} requests a second"
-
-
-def until_compiled(run: Callable[[], object], pids: list[int], least: int, most: int) -> str:
-    """Repeats a run until the JVMs have compiled its code, which takes more runs on a slow machine. Returns a line for the log."""
-    def used() -> tuple[float, float]:
-        return sum(map(compiler_cpu, pids)), sum(sum(cpu(pid)) for pid in pids)
-
-    readings = [used()]
-    for runs in range(1, most + 1):
-        run()
-        readings.append(used())
-        compiling, total = (now - then for now, then in zip(readings[-1], readings[max(0, runs - READINGS)]))
-        if runs >= least and compiling < COMPILER_SHARE * total:
-            break
-    return f"{runs} discarded runs; the JIT compilers used {compiling / total:.0%} of the CPU time in the last {READINGS}"
 
 
 def _reading(server, seconds: float, max_bytes: int, options: list[object]) -> tuple[float, float]:

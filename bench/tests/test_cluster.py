@@ -75,7 +75,7 @@ class Cluster(unittest.TestCase):
 
     def test_time_is_kept_for_the_groups_to_come(self) -> None:
         choice = Choice(list(GROUPS), NO_FLOOR, 3, 3, False, True, 1200)
-        self.assertTrue(choice.has_time(GROUPS[2], 800))
+        self.assertTrue(choice.has_time(GROUPS[3], 800))
         # The groups in memory need Kafka to be warmed again.
-        self.assertFalse(choice.has_time(GROUPS[1], 800))
+        self.assertFalse(choice.has_time(GROUPS[2], 800))
         self.assertTrue(choice.has_time(GROUPS[-1], 1100))

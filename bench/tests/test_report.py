@@ -46,15 +46,24 @@ class Report(unittest.TestCase):
         lines = self.written.read_text().splitlines()
         self.assertIn("Apache Kafka 4.3.0 and Weir 0.1.0 (commit `aaaaaaa`)", lines[2])
         table = [[cell.strip() for cell in line.split("|")[1:-1]] for line in lines if line.startswith("|")]
-        self.assertEqual([line[1:5] for line in table[2:5]], [["both synced", "50,000", "250,000", "5.00 ×"],
-                                                              ["both unsynced", "100,000", "500,000", "5.00 ×"],
-                                                              ["both with defaults", "100,000", "250,000", "2.50 ×"]])
+        self.assertEqual([[line[0], *line[2:5]] for line in table[2:5]], [["Perf tool, defaults", "100,000", "250,000", "2.50 ×"],
+                                                                          ["Perf tool, both synced", "50,000", "250,000", "5.00 ×"],
+                                                                          ["Perf tool, both unsynced", "100,000", "500,000", "5.00 ×"]])
+        self.assertEqual(table[2][5:], ["200,000", "250,000", "1.25 ×", "0.5 / 1", "0.5 / 1", "", "1 round of 1 s"])
         first = self.written.read_text().split("\n## ")[1]
         self.assertIn("(charts/headline.svg)", first)
         self.assertIn("bench/run.py --headline", first)
         bars = ElementTree.parse(self.charts / "headline.svg").findall("{*}rect")[1:3]
-        self.assertEqual([bar.get("width") for bar in bars], ["26.0", "130.0"])
-        self.assertEqual(self.written.read_text().count(" 50,000"), 1)
+        self.assertEqual([bar.get("width") for bar in bars], ["104.0", "260.0"])
+
+    def test_states_the_rounds_that_were_measured(self) -> None:
+        self.report(*(result("disk-keyed/top", name, load(1000) | {"seconds": seconds}) for name, seconds in (("kafka", 30.02), ("weir", 21))))
+        self.assertIn("`bench/run.py --published --only disk-keyed`, 1 round of 21 to 30 s:", self.written.read_text())
+        self.assertIn("1 round of 21 to 30 s", (self.charts / "headline.svg").read_text())
+
+    def test_warns_of_a_warm_up_that_was_cut_short(self) -> None:
+        self.report(result(PERF, "kafka", load(1) | {"is_still_warming": True}))
+        self.assertIn(f"which favours Weir**, in `{PERF}`.", self.written.read_text())
 
     def test_a_cluster_run_of_the_same_commit_completes_the_headline(self) -> None:
         self.report(result(PERF, "weir", load(1)))
@@ -64,7 +73,7 @@ class Report(unittest.TestCase):
             save(cluster, *(result("disk-warm/1k-rf3", name, load(rate), commit) for name, rate in (("kafka", 1000), ("weir", 4321))))
             with redirect_stdout(io.StringIO()):
                 publish.publish_cluster(cluster, False)
-            self.assertEqual(["4,321" in file.read_text() for file in (self.written, paths.CLUSTER_REPORT)], [is_same, not is_same])
+            self.assertEqual(["4,321" in file.read_text() for file in (self.written, paths.CLUSTER_REPORT)], [is_same, True])
 
     def test_the_headline_warns_of_a_slow_kafka_cluster(self) -> None:
         self.report(result(PERF, "weir", load(1)))
@@ -77,9 +86,14 @@ class Report(unittest.TestCase):
             self.assertEqual("may favour Weir" in " ".join(self.written.read_text().split()), is_suspect)
 
     def test_a_slow_durable_floor_lowers_the_rate_target(self) -> None:
-        for floor, expected in ((1200, "≥ 1 × kafka: 0.80 ×"), (900, "≥ 0.95 × floor-durable: 0.89 ×")):
+        for floor, expected in ((1200, "≥ 1 × kafka: 0.80 ×"), (900, "≥ 0.9 × floor-durable: 0.89 ×")):
             rates = {"kafka": 1000, "weir": 800, "floor-durable": floor}
             self.assertIn(expected, self.report(*(result(PERF, name, load(rate)) for name, rate in rates.items()))[1])
+
+    def test_a_costly_durable_floor_raises_the_cpu_target(self) -> None:
+        used = {"kafka": 1, "weir": 0.6, "floor-durable": 0.3}
+        output = self.report(*(result("disk-keyed/top", name, load(1000, cpu_seconds=cpu)) for name, cpu in used.items()))[1]
+        self.assertIn("CPU s/GB ≤ 1.5 × floor-durable: 2.00 ×", output)
 
     def test_a_latency_of_zero_hides_no_loss(self) -> None:
         _, output, _ = self.report(result(PERF, "kafka", load(1000, p99_ms=0)), result(PERF, "weir", load(1000, p99_ms=2)))

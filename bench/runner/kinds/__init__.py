@@ -3,6 +3,7 @@
 the JSON of `weir-bench`'s loads where it is a load, else other figures under names that `metrics.py` knows.
 """
 
+from ..row import Row
 from . import cold, compaction, coordinators, native, noise, rdkafka, recovery, redis, replicated, start, tools
 
 KINDS = {
@@ -37,3 +38,8 @@ KINDS = {
 UNLOADED = {"failover", "idle_partitions"}
 # These start servers of their own; none of the arena's is needed.
 OWN_SERVERS = {"start", "memory", "recovery", "large_group"}
+
+
+def warms_itself(row: Row) -> bool:
+    """Whether Kafka is warmed with the row's own load, instead of a mix of native loads at its start."""
+    return row.kind in ("keyed", "perf_produce") or "is_warm" in row.load

@@ -5,6 +5,7 @@ import time
 
 from .. import paths
 from ..load import PATIENCE_SECONDS, Load, Topic
+from ..row import duration
 from ..sampler import Sampler
 from ..warm import JVM_TIMES
 
@@ -18,14 +19,14 @@ def copy(arena, name: str, row) -> dict:
     server = arena.server(name)
     with Topic(server, row.partitions) as source, Topic(server, row.partitions) as target:
         return _stretches(server, 1, "copy", server.listens, source.name, target.name, row.partitions,
-                          _warming(arena, name, "transactions"), arena.seconds * row.times)[0]
+                          _warming(arena, name, "transactions"), duration(arena.seconds, row.times))[0]
 
 
 def commit_latency(arena, name: str, row) -> dict:
     """From a transaction's begin until a read_committed consumer has its record."""
     server = arena.server(name)
     with Topic(server, 1) as topic:
-        return _stretches(server, 1, "commit", server.listens, topic.name, _warming(arena, name, "transactions"), arena.seconds * row.times)[0]
+        return _stretches(server, 1, "commit", server.listens, topic.name, _warming(arena, name, "transactions"), duration(arena.seconds, row.times))[0]
 
 
 def large_group(arena, name: str, row) -> dict:
@@ -52,14 +53,14 @@ def share_group(arena, name: str, row) -> dict:
     server = arena.server(name)
     with Topic(server, row.partitions) as topic:
         return _stretches(server, 1, "share", server.listens, topic.name, row.load["members"], row.partitions,
-                          _warming(arena, name, "shares"), arena.seconds * row.times)[0]
+                          _warming(arena, name, "shares"), duration(arena.seconds, row.times))[0]
 
 
 def _warming(arena, name: str, what: str) -> float:
     """What warms a server when it starts has neither transactions nor shares, so a JVM's first such load begins with many."""
     is_first = (what, name) not in arena.rehearsed
     arena.rehearsed.add((what, name))
-    return JVM_TIMES * arena.seconds if is_first and name == "kafka" and not arena.is_quick else min(1, arena.seconds / 2)
+    return JVM_TIMES * arena.short_seconds if is_first and name == "kafka" and not arena.is_quick else min(1, arena.seconds / 2)
 
 
 def _stretches(server, count: int, *arguments: object) -> list[dict]:

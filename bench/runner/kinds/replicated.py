@@ -6,14 +6,13 @@ import time
 from .. import media, sampler
 from ..cluster import members, pids
 from ..load import Topic, call, on
-from .native import times
+from ..row import duration
+from .native import KAFKA_BACKOFF_SECONDS, times
 from harness.process import Failure
 
 IDLE_SETTLE_SECONDS = 3
 # Kills fall anywhere between two ticks of a broker's clock.
 JITTER_SECONDS = 0.1
-# A follower of Kafka's that asks for a new partition before its leader knows it waits so long: that is not what is measured.
-KAFKA_BACKOFF_SECONDS = 1
 RECORD_BYTES = 1000
 # A quick look has this part of the kills, the partitions and the bytes.
 QUICK = 10
@@ -73,7 +72,7 @@ def idle(arena, name: str, row) -> dict:
     cluster = arena.server(name)
     with Topic(cluster, _sized(arena, row.partitions)):
         time.sleep(IDLE_SETTLE_SECONDS)
-        cores = sampler.cores(pids(cluster), arena.seconds * row.times)
+        cores = sampler.cores(pids(cluster), duration(arena.seconds, row.times))
         memory = max(map(sampler.rss_anon, pids(cluster)))
         arena.discard(name)
     return {"idle_cpu_percent": 100 * max(cores), "rss_anon": memory}

@@ -3,114 +3,129 @@
 import os
 import re
 import time
-from functools import partial
+from collections.abc import Callable
+from dataclasses import replace
 
 from .. import paths
 from ..cluster import pids
 from ..load import Topic
-from ..row import TOPIC_SETTINGS
+from ..row import HOSTS, TOPIC_SETTINGS, duration
 from ..sampler import Sampler
 from ..servers import kafka_java
-from ..warm import until_compiled
 from ..warm_client import FLAGS
 from .cold import forget
-from .native import fill
-from .replicated import KAFKA_BACKOFF_SECONDS
+from .native import KAFKA_BACKOFF_SECONDS, fill, records_per_second
 from harness import keys
 from harness.process import Failure, run
 
 PARTITIONS = 6
-# A JVM compiles in its first seconds; a run is longer than a native one.
+# A JVM compiles in its first seconds; a short round is longer than a native one.
 LENGTH = 2
 SUMMARY = re.compile(r"(\d+)(?: steady state)? records sent, ([\d.]+) records/sec \(.*?\), "
                      r"([\d.]+) ms avg latency, ([\d.]+) ms max latency, "
                      r"(\d+) ms 50th, (\d+) ms 95th, (\d+) ms 99th, (\d+) ms 99.9th")
 WARM_UP = 2
-# The size of the first run of a load from the warm client, and the number of discarded runs that warm a JVM.
+# The size of the first run of a load from the warm client, and the number of discarded runs that warm the client.
 PILOT_BYTES = 15 * 10**6
 REHEARSALS = 2
-# Kafka needs more, for each broker, before its first measurement: the native warm-up does not reach the code for idempotent producers.
-# These are the minimum and the maximum.
-FIRST_KAFKA_REHEARSALS = (10, 50)
+# A discarded run underestimates the rate, because it is short. A measurement has this many more records, so that it lasts long enough.
+MARGIN = 1.1
+# A topic that is consumed must fit into the page cache. The topic of the discarded runs has a part of its records.
+MAX_CONSUMED_BYTES = 4 * 10**9
+REHEARSED_SHARE = 1 / 4
 PATIENCE_SECONDS = 300
 
 
 def produce(arena, name: str, row) -> dict:
     """ProducerPerformance; `half_of` names the row of whose rate, with Kafka, this sends half."""
-    # The native load that warms Kafka is no idempotent producer, and uses older versions of the protocol.
-    size = row.load["record_bytes"]
-    if name == "kafka" and not arena.is_quick and (f"perf-{size}", name) not in arena.rehearsed:
-        arena.rehearsed.add((f"perf-{size}", name))
-        produce(arena, name, row)
-        arena.await_quiet()
+    size, note = row.load["record_bytes"], {}
+    if name == "kafka" and not arena.is_quick:
+        note = _rehearse_produce(arena, name, replace(row, load={"record_bytes": size, "acks": "all", "properties": (), "is_warm": True}))
     rate, throughput, more = row.load["expected"], -1, []
     if "half_of" in row.load:
         rate = throughput = int((arena.median(row.load["half_of"], "kafka", "records_per_s") or rate) / 2)
         # The latencies of a cold client say nothing about the broker.
         more = ["--warmup-records", str(int(rate * WARM_UP))]
-    records = int(rate * (arena.seconds * LENGTH + (WARM_UP if more else 0)))
-    return _produce(arena, name, row, min(records, arena.max_bytes() // size), throughput, *more)
+    records = int(rate * (duration(arena.seconds, LENGTH) + (WARM_UP if more else 0)))
+    return _produce(arena, name, row, min(records, arena.max_bytes() // size), throughput, *more) | note
 
 
 def warm_produce(arena, name: str, row) -> dict:
-    """ProducerPerformance in the warm JVM. Unless the row gives `bytes`, a run is sized by the server's own last rate."""
-    size = row.load["record_bytes"]
-    shape = ("produce", size, row.has_tls)
-
-    def sized(seconds: float) -> dict:
-        records = int(arena.rates[name, shape] * seconds) if (name, shape) in arena.rates else PILOT_BYTES // size
-        found = _produce(arena, name, row, min(records, arena.max_bytes() // size))
-        arena.rates[name, shape] = found["records_per_s"]
-        return found
-
-    if (name, shape) not in arena.rates or shape not in arena.client.warmed:
-        has_cold_jvm = arena.server(name).name == "kafka" or shape not in arena.client.warmed
-        is_first = name == "kafka" and not arena.is_quick and all(server != name for server, _ in arena.rates)
-        rehearse = partial(sized, arena.seconds * (LENGTH if has_cold_jvm else 1 / 2))
-        rehearse()
-        if is_first:
-            brokers = pids(arena.server(name))
-            least, most = (runs * len(brokers) for runs in FIRST_KAFKA_REHEARSALS)
-            print(f"{name}: {until_compiled(rehearse, brokers, least, most)}", flush=True)
-        else:
-            for _ in range(REHEARSALS if has_cold_jvm else 1):
-                rehearse()
-        arena.client.warmed.add(shape)
-        arena.rehearsed.add((f"perf-{size}", name))
-        arena.settle(name)
-        arena.await_quiet()
-    if "bytes" in row.load and not arena.is_quick:
-        arena.medium.check_room(row.load["bytes"] * 3 // 2)
-        return _produce(arena, name, row, row.load["bytes"] // size)
-    return sized(arena.seconds * LENGTH)
+    """ProducerPerformance in the warm JVM."""
+    if name in HOSTS:
+        _rehearse_produce(arena, HOSTS[name], row)
+    note = _rehearse_produce(arena, name, row)
+    return _produce_for(arena, name, row, duration(arena.seconds, LENGTH) * MARGIN) | note
 
 
 def consume(arena, name: str, row) -> dict:
-    """ConsumerPerformance over a filled topic; its rate is without the time it takes to join its group."""
-    server = arena.server(name)
-    size = row.load["record_bytes"]
-    wanted = min(int(row.load["expected"] * arena.seconds * LENGTH), arena.max_bytes() // size)
-    shape = f"consume-{size}-{row.has_tls}"
+    """ConsumerPerformance over a topic that has just been filled; its rate is without the time it takes to join its group."""
+    server, size = arena.server(name), row.load["record_bytes"]
+    records = min(int(row.load["expected"] * duration(arena.seconds, LENGTH)), min(arena.max_bytes(), MAX_CONSUMED_BYTES) // size)
+    note = _rehearse_consume(arena, name, row, int(records * REHEARSED_SHARE)) if row.load.get("is_warm") else {}
     with Topic(server, PARTITIONS) as topic:
-        fill(server, topic, wanted * size, size)
+        fill(server, topic, records * size, size, "all")
         # Writeback must not compete with the reader.
         os.sync()
-        command = ["ConsumerPerformance", "--topic", topic.name, "--num-records", str(wanted), "--hide-header"]
-        if row.load.get("is_warm") and ((shape, name) not in arena.rehearsed or shape not in arena.client.warmed):
-            for _ in range(REHEARSALS):
-                _tool(arena, server, row, *command)
-            arena.rehearsed.add((shape, name))
-            arena.client.warmed.add(shape)
         if row.load.get("is_uncached"):
             forget(*server.data.glob(f"{topic.name}-*"))
-        output, sampler = _tool(arena, server, row, *command)
+        return _consume(arena, server, row, topic, records) | note
+
+
+def _produce_shape(row) -> tuple[object, ...]:
+    return ("ProducerPerformance", row.load["record_bytes"], row.has_tls, row.load["properties"])
+
+
+def _produce_for(arena, name: str, row, seconds: float) -> dict:
+    """A run that is sized by the server's own last rate."""
+    key, size = (name, _produce_shape(row)), row.load["record_bytes"]
+    records = int(arena.rates[key] * seconds) if key in arena.rates else PILOT_BYTES // size
+    found = _produce(arena, name, row, min(records, arena.max_bytes() // size))
+    arena.rates[key] = found["records_per_s"]
+    return found
+
+
+def _rehearse_produce(arena, name: str, row) -> dict:
+    """Warms the client and the server for a load, unless they are warm. Returns the note on Kafka's warm-up."""
+    load = _produce_shape(row)
+    if (name, load) not in arena.rehearsed or load not in arena.client.warmed:
+        _produce_for(arena, name, row, arena.short_seconds)
+        _rehearse(arena, name, load, lambda: _produce_for(arena, name, row, arena.short_seconds)["records_per_s"])
+        arena.recover(name)
+    return arena.rehearsals.note(name, load)
+
+
+def _rehearse_consume(arena, name: str, row, records: int) -> dict:
+    """Like `_rehearse_produce`. It has its own topic, so that a measurement is the first to read its records."""
+    server, size = arena.server(name), row.load["record_bytes"]
+    load = ("ConsumerPerformance", size, row.has_tls)
+    if (name, load) not in arena.rehearsed or load not in arena.client.warmed:
+        with Topic(server, PARTITIONS) as topic:
+            fill(server, topic, records * size, size, "all")
+            _rehearse(arena, name, load, lambda: records_per_second(_consume(arena, server, row, topic, records)))
+        arena.recover(name)
+    return arena.rehearsals.note(name, load)
+
+
+def _rehearse(arena, name: str, load: tuple[object, ...], once: Callable[[], float]) -> None:
+    if arena.rehearsals.is_due(name, load):
+        arena.rehearsals.run(load, pids(arena.server(name)), once)
+    else:
+        for _ in range(1 if load in arena.client.warmed else REHEARSALS):
+            once()
+    arena.rehearsed.add((name, load))
+    arena.client.warmed.add(load)
+
+
+def _consume(arena, server, row, topic: Topic, wanted: int) -> dict:
+    output, sampler = _tool(arena, server, row, "ConsumerPerformance", "--topic", topic.name, "--num-records", str(wanted), "--hide-header")
     lines = [line.split(", ") for line in output.splitlines() if line.count(", ") == 9]
     if not lines:
         raise Failure(f"ConsumerPerformance printed no summary:\n{output[-2000:]}")
     records, milliseconds = int(lines[-1][4]), int(lines[-1][7])
     if records < wanted:
         raise Failure(f"ConsumerPerformance read {records} of {wanted} records")
-    return _load(sampler, records, size, max(milliseconds, 1) / 1000, {})
+    return _load(sampler, records, row.load["record_bytes"], max(milliseconds, 1) / 1000, {})
 
 
 def _produce(arena, name: str, row, records: int, throughput: int = -1, *more: str) -> dict:
