@@ -13,8 +13,8 @@ use super::verify::print_line;
 #[derive(Debug, Default)]
 pub(super) struct WriteAheadRings {
     found: Vec<StoppedRing>,
-    /// A reboot has dropped the page cache, so the segments may lack batches that are in the rings.
-    is_rebooted: bool,
+    /// The broker did not shut down cleanly, so the segments may lack batches that are in the rings.
+    has_crashed: bool,
 }
 
 impl WriteAheadRings {
@@ -22,7 +22,7 @@ impl WriteAheadRings {
         let found = read_rings(&*target.disk, &target.data_dir, |id| target.dir_by_id(id));
         Ok(WriteAheadRings {
             found: found.map_err(|error| format!("cannot look for write-ahead rings: {error}"))?,
-            is_rebooted: stop == StopKind::Rebooted,
+            has_crashed: stop != StopKind::Clean,
         })
     }
 
@@ -33,12 +33,12 @@ impl WriteAheadRings {
 
     fn ring_error(&self, ring: &StoppedRing) -> Option<String> {
         let problem = match &ring.contents {
-            _ if ring.is_missing() => self.is_rebooted.then(|| "is missing".to_owned())?,
+            _ if ring.is_missing() => self.has_crashed.then(|| "is missing".to_owned())?,
             Err(error) => format!("cannot be read: {error}"),
             Ok(contents) => {
                 let at = contents
                     .corrupt_at
-                    .filter(|_| self.is_rebooted && !ring.name.is_salvaged)?;
+                    .filter(|_| self.has_crashed && !ring.name.is_salvaged)?;
                 format!("is corrupt at byte {at}")
             }
         };

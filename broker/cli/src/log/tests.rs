@@ -16,6 +16,8 @@ use uuid::Uuid;
 use weir_config::{BrokerConfig, Settings};
 use weir_settings::{ConfiguredTopics, metadata_partition};
 
+use super::rings::WriteAheadRings;
+use super::target::LockedDataDir;
 use super::verify::Report;
 use super::{KeyArgs, RepairArgs, repair as repairing};
 use crate::output::OutputArgs;
@@ -51,7 +53,7 @@ fn data_dir_after(stop: StopKind) -> tempfile::TempDir {
         bytes: 1 << 16,
         seed: RING_ID,
         tail_bytes: 1 << 20,
- is_eager: true,
+        is_eager: true,
     });
     node.flusher().maintain_rings();
     for (index, count) in [(0, 3), (1, 2)] {
@@ -61,7 +63,7 @@ fn data_dir_after(stop: StopKind) -> tempfile::TempDir {
             batch.push(0, None, Some(&[value; 100]), &[]);
             let bytes = batch.build();
             let batch = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
-            node.append(&partition, &batch).unwrap();
+            node.append_awaited(&partition, &batch).unwrap();
             while node.run_once() {}
         }
     }
@@ -349,6 +351,17 @@ fn corrupt_or_missing_write_ahead_ring_requires_repair() {
         );
         repair(dir).unwrap();
         verify(dir).unwrap();
+    }
+}
+
+#[test]
+fn missing_write_ahead_ring_is_an_error_after_any_crash() {
+    let dir = data_dir_after(StopKind::Rebooted);
+    std::fs::remove_file(dir.path().join(format!("{}.ring", RING_ID.simple()))).unwrap();
+    let target = LockedDataDir::open_to_repair(dir.path(), &KeyArgs::default()).unwrap();
+    for (stop, errors) in [(StopKind::Clean, 0), (StopKind::Killed, 1), (StopKind::Rebooted, 1)] {
+        let rings = WriteAheadRings::read(&target, stop).unwrap();
+        assert_eq!(rings.errors().len(), errors, "{stop:?}");
     }
 }
 
