@@ -93,6 +93,10 @@ impl SegmentFile {
         }
         let written = write_all_at(&*self.stored, &Vec::from_iter(chunks.pieces(range.clone())), range.start);
         self.has_failed.store(written.is_err(), Ordering::Relaxed);
+        if written.is_err() {
+            // On a full disk, the journal and the metadata log need this space to delete data.
+            _ = self.stored.set_len(range.start);
+        }
         written.map(|()| self.change_tail(|tail| tail.retain(range.end..NO_TAIL)))
     }
 
