@@ -133,11 +133,11 @@ impl Log {
         Ok(())
     }
 
-    /// Truncates and syncs a segment's file.
+    /// Truncates and syncs a segment's file. What remains of its tail is left to the next flush, because the disk may be full.
     pub(super) fn truncate_file(&self, segment: &Segment, len: u64) -> Result<(), LogError> {
         let path = self.files.path(segment.base_offset(), LOG);
         segment.file().set_len(len).map_err(io_error("truncate", &path))?;
-        segment.file().sync_data().map_err(io_error("sync", &path))
+        segment.tail().stored().sync_data().map_err(io_error("sync", &path))
     }
 
     /// The maximum timestamp of the active segment's first batch.
