@@ -77,6 +77,11 @@ impl Replica {
     /// Like [`Replica::append`], but leaves the proposal to the next flush or tick, unless the batch can commit without a flush.
     pub fn append_produced(&mut self, batch: &ProducedBatch, now_ms: i64) -> Result<Append, AppendError> {
         let (header, bytes, admitted) = (&batch.header, &batch.bytes[..], batch.admitted);
+        // Raft sends one proposal in one message. Proposing may apply a membership change, so it precedes the checks.
+        let is_full = |core: &Core| core.unproposed.batch_bytes + bytes.len() as u64 > MAX_APPEND_BYTES;
+        if self.core().is_some_and(is_full) {
+            self.with_core(|_| Ok(()))?;
+        }
         if let State::Up(core) = &mut self.state {
             core.check_writable()?;
             if let Admitted::Copied { leader_epoch } = admitted {
@@ -228,10 +233,6 @@ impl Core {
 
     /// Writes before proposing, because a write can be rolled back and a proposal cannot.
     fn write_as_leader(&mut self, batch: &ProducedBatch, now_ms: i64) -> Result<Appended, AppendError> {
-        // Raft sends one proposal in one message.
-        if self.unproposed.batch_bytes + batch.bytes.len() as u64 > MAX_APPEND_BYTES {
-            self.propose_written()?;
-        }
         let term = self.node.raft.term;
         let index = self.node.raft.raft_log.last_index() + 1 + self.unproposed.len() as u64;
         let is_write_through = batch.is_write_through && !Bug::TailAckedByLeader.is_planted();
