@@ -134,10 +134,15 @@ impl Replica {
 
 impl Core {
     pub(super) fn needs_flush(&self) -> bool {
-        if self.is_tail_refused && self.node.store().log.has_tail() {
+        if self.has_refused_tail() {
             return self.needs_journal_sync();
         }
         (self.node.store().log.is_dirty() && !self.is_all_in_ring()) || self.waits_for_sync()
+    }
+
+    /// Whether the tail that the last flush could not write is still unwritten.
+    pub(super) fn has_refused_tail(&self) -> bool {
+        self.is_tail_refused && self.node.store().log.has_tail()
     }
 
     /// Whether a sync would unblock the replica. A write that waits for disk space is retried by the next tick instead.

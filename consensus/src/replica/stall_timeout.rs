@@ -96,7 +96,8 @@ impl Core {
         let is_leader = raft.state == StateRole::Leader;
         let is_lagging = is_leader && raft.raft_log.committed > raft.raft_log.persisted;
         count_stall(&mut self.stall_timeout.sync_lag, is_lagging);
-        count_stall(&mut self.stall_timeout.leaderless, !is_leader && self.write_failed);
+        let cannot_write = self.write_failed || (self.has_refused_tail() && !self.is_persisted());
+        count_stall(&mut self.stall_timeout.leaderless, !is_leader && cannot_write);
         let committed = raft.raft_log.committed;
         let is_unchanged = std::mem::replace(&mut self.stall_timeout.committed, committed) == committed;
         count_stall(
