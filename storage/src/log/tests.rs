@@ -12,6 +12,7 @@ mod recovery;
 mod retention;
 mod scenario;
 mod snapshot_install;
+mod tail;
 mod transactions;
 mod truncate;
 mod write;

@@ -39,13 +39,7 @@ fn an_encrypted_log_agrees_with_the_model() {
 /// Every fourth seed uses transactions.
 #[cfg(feature = "encryption")]
 fn run_encrypted(seed: u64) -> BTreeMap<String, u64> {
-    use crate::disk::encrypted::{EncryptedDisk, Entropy, Keyring};
-
-    let entropy = Entropy::from_seed(seed);
-    let ring = Keyring::new(&entropy).expect("a seed gives bytes");
-    super::scenario::LAYER.set(Some(Box::new(move |disk| {
-        std::sync::Arc::new(EncryptedDisk::new(disk, ring.clone(), entropy.clone()))
-    })));
+    super::scenario::use_encryption(seed);
     run::run(seed, seed.is_multiple_of(4))
 }
 

@@ -89,7 +89,19 @@ pub(super) type Layer = Box<dyn Fn(Arc<dyn Disk>) -> Arc<dyn Disk>>;
 
 thread_local! {
     /// The disk wrapper, if any, for this thread's scenarios.
-    pub(super) static LAYER: RefCell<Option<Layer>> = const { RefCell::new(None) };
+    static LAYER: RefCell<Option<Layer>> = const { RefCell::new(None) };
+}
+
+/// Encrypts the files of this thread's scenarios.
+#[cfg(feature = "encryption")]
+pub(super) fn use_encryption(seed: u64) {
+    use crate::disk::encrypted::{EncryptedDisk, Entropy, Keyring};
+
+    let entropy = Entropy::from_seed(seed);
+    let ring = Keyring::new(&entropy).expect("a seed gives bytes");
+    LAYER.set(Some(Box::new(move |disk| {
+        Arc::new(EncryptedDisk::new(disk, ring.clone(), entropy.clone()))
+    })));
 }
 
 fn layered(disk: &SimulatedDisk) -> Arc<dyn Disk> {
