@@ -70,8 +70,8 @@ const SUFFIX: &str = ".ring";
 const SALVAGED_SUFFIX: &str = ".salvaged.ring";
 /// Write size for zero-filling a new ring.
 const ZERO_FILL_CHUNK_BYTES: u64 = 1 << 20;
-/// A ring is filled up to this size or a quarter of its own, whichever is more.
-const MIN_FILLED_BYTES: u64 = 64 << 20;
+/// A ring is filled up to this size or a quarter of its own, whichever is more. The small rings of tests are sparse too.
+const MIN_FILLED_BYTES: u64 = if cfg!(test) { 4 * BLOCK as u64 } else { 64 << 20 };
 /// The smallest ring, in bytes.
 pub const MIN_BYTES: u64 = 8 * BLOCK as u64;
 

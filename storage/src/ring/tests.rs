@@ -84,7 +84,7 @@ fn assert_catches(bugs: &[Bug], test: fn()) {
     _ = bugs;
 }
 
-/// Frames of any size are reserved, written in any order and freed, until the power is cut in the middle of a write.
+/// Frames of any size are reserved, written in any order and freed, and laps end early, until the power is cut during a write.
 fn run_until_power_cut(seed: u64) -> Result<(), String> {
     let (disk, mut random) = (new_disk(seed), StdRng::seed_from_u64(seed));
     let ring = create(&disk, random.random_range(8..20));
@@ -102,6 +102,9 @@ fn run_until_power_cut(seed: u64) -> Result<(), String> {
                 break;
             }
             needed.insert((position, index));
+        }
+        if random.random_bool(0.3) && ring.rewind_if_mostly_free().is_err() {
+            break;
         }
         if random.random_bool(0.3) {
             let kept = needed.iter().nth(random.random_range(0..=needed.len()));
@@ -124,12 +127,14 @@ fn run_until_power_cut(seed: u64) -> Result<(), String> {
 #[test]
 fn a_ring_that_is_read_in_several_windows_yields_exactly_its_unfreed_frames() {
     let disk = new_disk(1);
-    let ring = create(&disk, (19 << 20) / BLOCK as u64);
+    let ring = create(&disk, (35 << 20) / BLOCK as u64);
     let mut starts = Vec::new();
-    for index in 0..24u64 {
+    for index in 0..6u64 {
         starts.push(ring.head());
-        append(&ring, index, &vec![index as u8; BUFFER_LEN - 2 * BLOCK]);
-        let oldest = index.saturating_sub(5);
+        // The largest frames begin just before the end of a window.
+        let len = BUFFER_LEN - if index % 2 == 0 { 64 * BLOCK } else { BLOCK };
+        append(&ring, index, &vec![index as u8; len]);
+        let oldest = index.saturating_sub(1);
         ring.free_below(starts[oldest as usize]).unwrap();
         assert_eq!(read(&disk, &ring), ((oldest..=index).collect(), None));
     }
@@ -234,6 +239,25 @@ fn a_full_ring_refuses_frames_until_it_is_freed() {
         append(&ring, 8, b"value");
         assert_eq!(read(&disk, &ring), (vec![8], None));
     });
+}
+
+#[test]
+fn only_a_heavy_load_reaches_the_sparse_part() {
+    let disk = new_disk(1);
+    let ring = create(&disk, 32);
+    for index in 1..=40 {
+        append(&ring, index, b"value");
+        ring.rewind_if_mostly_free().unwrap();
+        assert_eq!(read(&disk, &ring), (vec![index], None));
+        ring.free_below(ring.head()).unwrap();
+    }
+    assert_eq!(ring.unallocated(), 24 * BLOCK as u64);
+    for index in 41..=60 {
+        append(&ring, index, b"value");
+    }
+    assert_eq!(ring.unallocated(), ring.size() - ring.head() % ring.size());
+    disk.crash(CrashOptions::default());
+    assert_eq!(read(&disk, &ring), ((41..=60).collect(), None));
 }
 
 #[test]
