@@ -4,10 +4,11 @@ use std::io::IoSlice;
 use std::path::Path;
 
 use storage::compression::Codec;
+use storage::disk::simulated::Fault;
 use storage::disk::{Disk, SimulatedDisk};
 use storage::journal::{GroupId, GroupState, Journal};
-use storage::log::{LogFiles, Recovery, StopKind};
-use storage::record_batch::BatchBuilder;
+use storage::log::{LogFiles, Recovery, StopKind, TailMemory};
+use storage::record_batch::{BatchBuilder, ProducedBatch};
 use uuid::Uuid;
 
 use super::*;
@@ -16,6 +17,7 @@ use crate::{Durability, OpenReplica};
 pub(in crate::replica) struct Member {
     pub(in crate::replica) replica: Replica,
     journal: Arc<Journal>,
+    disk: Arc<SimulatedDisk>,
 }
 
 impl Member {
@@ -29,7 +31,7 @@ impl Member {
         let journal = Arc::new(Journal::open(disk.clone(), Path::new("data")).unwrap().0);
         let state = GroupState::default();
         let recovery = Recovery {
-            files: LogFiles::new(disk, "data/topic-0".into()),
+            files: LogFiles::new(disk.clone(), "data/topic-0".into()),
             config: Arc::default(),
             group: &state,
             stop: StopKind::Clean,
@@ -54,6 +56,7 @@ impl Member {
         Member {
             replica: replica.unwrap(),
             journal,
+            disk,
         }
     }
 
@@ -72,14 +75,28 @@ impl Member {
 
     /// Appends a record of `len` bytes and returns its append message.
     pub(in crate::replica) fn append(&mut self, len: usize) -> Outbound {
-        let mut builder = BatchBuilder::new(Codec::None);
-        builder.push(0, None, Some(&vec![7; len]), &[]);
-        let bytes = builder.build();
-        self.replica
-            .append(&BatchHeader::parse(&bytes).unwrap(), &bytes, 0)
-            .unwrap();
+        let batch = batch(len);
+        self.replica.append(&batch.header, &batch.bytes, 0).unwrap();
         self.replica.take_outbound().remove(0)
     }
+
+    /// Appends a record of `len` bytes, and leaves its proposal to the next flush.
+    fn append_unproposed(&mut self, len: usize) {
+        self.replica.append_produced(&batch(len), 0).unwrap();
+    }
+
+    fn allow_tail(&mut self) {
+        let memory = Arc::<TailMemory>::default();
+        memory.set_limit(1 << 20);
+        self.replica.set_tail_memory(memory);
+    }
+}
+
+fn batch(len: usize) -> ProducedBatch {
+    let bytes = BatchBuilder::new(Codec::None)
+        .push(0, None, Some(&vec![7; len]), &[])
+        .build();
+    ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes)
 }
 
 fn leader_and_follower() -> (Member, Member) {
@@ -93,6 +110,58 @@ fn leader_and_follower() -> (Member, Member) {
     }
     assert!(leader.replica.is_writable());
     (leader, follower)
+}
+
+#[test]
+fn batches_between_two_flushes_go_from_tail_to_tail_in_one_message() {
+    let (mut leader, mut follower) = leader_and_follower();
+    leader.allow_tail();
+    follower.allow_tail();
+    let ack = follower.deliver(vec![leader.append(10)]).remove(0);
+    leader.deliver(Vec::new());
+    leader.append_unproposed(MIN_SENDFILE_BYTES);
+    leader.replica.step(ack.read().unwrap(), 0).unwrap();
+    assert_eq!(leader.replica.reader().committed(), 1);
+    [10, 20].into_iter().for_each(|len| leader.append_unproposed(len));
+    assert!(leader.replica.take_outbound().iter().all(|it| it.bytes == 0));
+
+    let flush = leader.replica.take_ring_flush().unwrap();
+    let [sent] = <[Outbound; 1]>::try_from(leader.replica.take_outbound()).unwrap();
+    let mut copied = BytesMut::new();
+    assert!(sent.unread().is_none() && sent.copy_fresh(&mut copied));
+    let message = sent.read().unwrap();
+    assert!(message.batches.len() == 3 && copied[..] == message.batches.concat());
+    assert!(follower.replica.appends_in_memory(&message, 0));
+    let operations = follower.disk.operations();
+    follower.replica.step(message, 0).unwrap();
+    assert!(follower.disk.operations() == operations && !follower.replica.has_outbound());
+
+    leader.replica.ring_flushed(&flush).unwrap();
+    leader.deliver(follower.deliver(Vec::new()));
+    assert_eq!(leader.replica.reader().committed(), 4);
+}
+
+#[test]
+fn proposal_does_not_exceed_one_message() {
+    let (mut leader, _) = leader_and_follower();
+    (0..3).for_each(|_| leader.append_unproposed(400 << 10));
+    let sent = leader.deliver(Vec::new());
+    assert_eq!(Vec::from_iter(sent.iter().map(|it| it.message.entries.len())), [2, 1]);
+}
+
+/// Its entries would make it deny votes, and keep it from campaigning.
+#[test]
+fn leaderless_follower_with_an_unwritable_tail_asks_to_be_reopened() {
+    let (mut leader, mut follower) = leader_and_follower();
+    follower.allow_tail();
+    follower.deliver(vec![leader.append(10)]);
+    follower
+        .disk
+        .fail_next(Fault::NoSpace, Path::new("data/topic-0"), u32::MAX);
+    assert!(follower.deliver(vec![leader.append(10)]).is_empty());
+    assert!(follower.replica.reader().end_offset() == 2 && !follower.replica.needs_flush());
+    let failure = (0..30).find_map(|_| follower.replica.tick().err());
+    assert!(matches!(failure, Some(ReplicaError::Unavailable(_))), "{failure:?}");
 }
 
 #[test]
@@ -134,12 +203,11 @@ fn copies_fresh_batches_unless_overwritten_or_truncated() {
     assert!(first.join(second).is_none());
     let mut out = BytesMut::from(&b"head"[..]);
     assert!(first.copy_fresh(&mut out));
-    let slice = first.slices[1].clone().unwrap();
-    let last = third.slices[0].clone().unwrap();
+    let (slice, last) = (first.slice.clone().unwrap(), third.slice.clone().unwrap());
     assert_eq!(Some(out.len() - 4), first.fresh_len());
 
-    // Simulate another leader's batch at the same position by changing the epoch.
-    let epoch_at = slice.position + 12;
+    // Simulate another leader's batch at the same position by changing the second epoch.
+    let epoch_at = slice.position + batch(10).bytes.len() as u64 + 12;
     let epoch = Slice {
         position: epoch_at,
         len: 4,

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use storage::disk::simulated::{CrashOptions, Keep};
 use storage::disk::{Disk, SimulatedDisk};
 use storage::journal::{GroupId, Journal};
-use storage::log::{HeaderWalk, LogConfig, LogError, LogFiles, Recovery, Step, StopKind};
-use storage::record_batch::BatchHeader;
+use storage::log::{HeaderWalk, LogConfig, LogError, LogFiles, Recovery, Step, StopKind, TailMemory};
+use storage::record_batch::{BatchHeader, ProducedBatch};
 use uuid::Uuid;
 
 use super::history::History;
@@ -169,7 +169,12 @@ impl Node {
             max_uncommitted_bytes: 20_000,
             files_from_bytes: u64::MAX,
         });
-        let Ok(replica) = opened else { return false };
+        let Ok(mut replica) = opened else { return false };
+        if self.ring.is_some() {
+            let memory = Arc::<TailMemory>::default();
+            memory.set_limit(1 << 20);
+            replica.set_tail_memory(memory);
+        }
         if stop != StopKind::Clean && journal.started(&boot_id).is_err() {
             return false;
         }
@@ -289,10 +294,14 @@ impl Node {
             .map_or(0, |process| process.replica.reader().end_offset())
     }
 
+    /// With a ring, the proposal is left to the next flush.
     pub(super) fn append(&mut self, header: &BatchHeader, bytes: &Bytes, now_ms: i64) -> Result<Append, AppendError> {
-        self.replica()
-            .ok_or(AppendError::NotLeader)?
-            .append(header, bytes, now_ms)
+        let has_ring = self.ring.is_some();
+        let replica = self.replica().ok_or(AppendError::NotLeader)?;
+        match has_ring {
+            true => replica.append_produced(&ProducedBatch::new(*header, bytes.clone()), now_ms),
+            false => replica.append(header, bytes, now_ms),
+        }
     }
 
     /// Starts a flush unless one is pending, and optionally syncs it now. [`Node::finish_flush`] reports it.
