@@ -64,6 +64,11 @@ impl Log {
 }
 
 impl LogReader {
+    /// See [`Log::has_tail`].
+    pub fn has_tail(&self) -> bool {
+        self.segments().last().is_some_and(|it| it.tail().has_tail())
+    }
+
     /// Like [`Log::write_tail`], while appends continue. A failure is only returned.
     pub fn write_tail(&self) -> io::Result<()> {
         self.segments().last().map_or(Ok(()), |it| it.tail().write_tail())

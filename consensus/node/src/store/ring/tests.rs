@@ -1,14 +1,17 @@
 //! A node without threads, whose batches are durable only in its ring.
 
 mod full_disk;
+mod pacing;
 mod stale;
 mod strays;
+mod tails;
+mod unwritable_tail;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 
-use consensus::CommitStatus;
+use consensus::{AppendError, BatchEnd, CommitStatus};
 use parking_lot::Mutex;
 use storage::compression::Codec;
 use storage::disk::simulated::{CrashOptions, Fault, Keep, SimulatedDisk};
@@ -70,14 +73,14 @@ impl Fixture {
             bytes,
             seed: Uuid::new_v4(),
             tail_bytes: 1 << 20,
- is_eager: true,
+            is_eager: true,
         });
         node.flusher().maintain_rings();
         Ok(Fixture { node, disk, clock })
     }
 
     fn run_until_idle(&self) {
-        while self.node.run_once() {}
+        assert!((0..1_000).any(|_| !self.node.run_once()), "the flusher loops");
     }
 
     /// Runs housekeeping, which retries operations that failed with I/O errors.
@@ -104,9 +107,13 @@ impl Fixture {
     }
 
     fn create_topic(&self) {
+        self.create_topic_with(2);
+    }
+
+    fn create_topic_with(&self, partitions: i32) {
         let (name, topic_id) = ("t".to_owned(), Uuid::new_v4());
         let assigned = Assigned::created(&[NODE_ID], &[NODE_ID]);
-        let partitions = (0..2).map(|index| Record::Partition(assigned.record(topic_id, index)));
+        let partitions = (0..partitions).map(|index| Record::Partition(assigned.record(topic_id, index)));
         self.commit_metadata(
             [Record::Topic(TopicRecord { name, topic_id })]
                 .into_iter()
@@ -119,16 +126,47 @@ impl Fixture {
         self.node.topics().partition("t", index).unwrap()
     }
 
-    /// Appends a batch, which is then acknowledged. All have the same key.
-    fn produce(&self, index: i32, bytes: usize) {
-        let partition = self.partition(index);
+    /// All batches have the same key.
+    fn batch(&self, bytes: usize) -> ProducedBatch {
         let mut batch = BatchBuilder::new(Codec::None);
         batch.push(self.clock.wall_ms(), Some(b"k"), Some(&vec![7; bytes]), &[]);
         let bytes = batch.build();
-        let batch = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
-        let appended = self.node.append(&partition, &batch).unwrap();
+        ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes)
+    }
+
+    /// Appends a batch with `acks=all`, without flushing it. The first of a segment goes to its file, and later ones to its tail.
+    fn append(&self, index: i32, bytes: usize) -> Result<BatchEnd, AppendError> {
+        Ok(self
+            .node
+            .append_awaited(&self.partition(index), &self.batch(bytes))?
+            .end())
+    }
+
+    /// Appends a batch, which is then acknowledged.
+    fn produce(&self, index: i32, bytes: usize) {
+        let end = self.append(index, bytes).unwrap();
         self.run_until_idle();
-        assert_eq!(partition.commit_status(appended.end()), CommitStatus::Committed);
+        assert_eq!(self.partition(index).commit_status(end), CommitStatus::Committed);
+    }
+
+    /// Takes `t-0` out of service until it is reopened.
+    fn break_replica(&self) {
+        let broken = |replica: &mut consensus::Replica| replica.with_log(|_| -> () { panic!("a broken invariant") });
+        assert!(self.partition(0).with_replica(broken).is_none());
+    }
+
+    /// The first segment of `t-0`, as readers see it.
+    fn batches(&self) -> Vec<u8> {
+        let reader = self.partition(0).reader().clone();
+        reader.read(0, reader.end(), u64::MAX).unwrap().unwrap().read().unwrap()
+    }
+
+    fn tails(&self) -> [bool; 2] {
+        [0, 1].map(|index| self.partition(index).reader().has_tail())
+    }
+
+    fn ring_used(&self) -> u64 {
+        self.node.log_dirs()[0].ring_usage().unwrap().0
     }
 
     fn ends(&self) -> [i64; 2] {
@@ -152,6 +190,11 @@ impl Fixture {
     fn cut_power(self) -> SimulatedDisk {
         self.disk.crash(LOSE_ALL);
         self.disk
+    }
+
+    fn after_kill(self) -> Self {
+        self.disk.kill(false);
+        Fixture::open(self.disk).unwrap()
     }
 
     fn after_power_cut(self) -> Self {
@@ -268,8 +311,7 @@ fn reopened_partition_restores_batches_from_ring_after_failed_sync() {
     assert_detects(Bug::RingSkippedAtReopen, || {
         let fixture = Fixture::new();
         fixture.produce(0, 100);
-        let broken = |replica: &mut consensus::Replica| replica.with_log(|_| -> () { panic!("a broken invariant") });
-        assert!(fixture.partition(0).with_replica(broken).is_none());
+        fixture.break_replica();
         fixture.disk.set_failed_sync_keeps(Keep::Nothing);
         fixture.disk.fail_next(Fault::SyncDataError, &SEGMENT, 1);
         fixture.advance_seconds(100);
@@ -278,15 +320,6 @@ fn reopened_partition_restores_batches_from_ring_after_failed_sync() {
         assert_eq!(fixture.partition(0).out_of_service(), None);
         fixture.after_power_cut().ends() == [1, 0]
     });
-}
-
-#[test]
-fn deleting_the_ring_after_a_process_kill_loses_nothing() {
-    let fixture = Fixture::new();
-    fixture.produce(0, 100);
-    fixture.disk.kill(false);
-    fixture.disk.remove_file(&ring_files(&fixture.disk)[0]).unwrap();
-    assert_eq!(Fixture::open(fixture.disk).unwrap().after_power_cut().ends(), [1, 0]);
 }
 
 #[test]
@@ -300,21 +333,6 @@ fn ring_restores_batches_after_failed_sync_and_cache_eviction() {
     fixture.disk.kill(false);
     let fixture = Fixture::open(fixture.disk).unwrap();
     assert_eq!((fixture.partition(0).out_of_service(), fixture.ends()), (None, [3, 0]));
-}
-
-#[test]
-fn writeback_does_not_free_ring_space() {
-    let fixture = Fixture::open_with(SimulatedDisk::new(1), 6 << 20).unwrap();
-    fixture.create_topic();
-    (0..22).for_each(|_| fixture.produce(0, 64 << 10));
-    let dir = &fixture.node.log_dirs()[0];
-    for writebacks in [0, 1] {
-        *fixture.clock.0.lock() += 300;
-        fixture.node.flusher().maintain_rings();
-        assert_eq!(dir.ring_counters().writebacks.load(Ordering::Relaxed), writebacks);
-    }
-    assert!(dir.ring_usage().unwrap().0 > 22 * (64 << 10));
-    assert_eq!(fixture.after_power_cut().ends(), [22, 0]);
 }
 
 #[test]
@@ -400,11 +418,21 @@ fn a_power_cut_during_the_replay_loses_nothing() {
 /// This also covers a volume snapshot that lacks the ring's file.
 #[test]
 fn corrupt_or_missing_ring_fails_startup_until_loss_is_accepted() {
-    for is_missing in [false, true] {
+    for (is_missing, is_killed, wanted) in [
+        (false, false, [0, 2]),
+        (true, false, [0, 0]),
+        // The first batch of each segment is in the page cache.
+        (false, true, [1, 2]),
+        (true, true, [1, 1]),
+    ] {
         let scenario = || {
             let fixture = Fixture::new();
-            [0, 1].into_iter().for_each(|index| fixture.produce(index, 100));
-            let disk = fixture.cut_power();
+            [0, 1, 1].into_iter().for_each(|index| fixture.produce(index, 100));
+            let disk = fixture.disk;
+            match is_killed {
+                true => disk.kill(false),
+                false => disk.crash(LOSE_ALL),
+            }
             let file = ring_files(&disk).remove(0);
             match is_missing {
                 true => disk.remove_file(&file).unwrap(),
@@ -420,7 +448,7 @@ fn corrupt_or_missing_ring_fails_startup_until_loss_is_accepted() {
             for ring in read_rings(&disk, DATA.as_ref(), |_| None).unwrap() {
                 ring.salvage(&disk, DATA.as_ref()).unwrap();
             }
-            Fixture::open(disk).is_ok_and(|fixture| fixture.ends() == [0, i64::from(!is_missing)])
+            Fixture::open(disk).is_ok_and(|fixture| fixture.ends() == wanted)
         };
         assert_detects(Bug::RingLossIgnored, scenario);
         assert_detects(Bug::RingIgnoredByTools, scenario);

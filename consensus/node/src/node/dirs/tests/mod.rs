@@ -82,7 +82,7 @@ fn write(node: &Node, partition: &Arc<Partition>, key: &str, value: &str) -> Opt
     batch.push(0, Some(key.as_bytes()), Some(value.as_bytes()), &[]);
     let bytes = batch.build();
     let batch = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
-    let append @ Append::Written(_) = node.append(partition, &batch).ok()? else {
+    let append @ Append::Written(_) = node.append_awaited(partition, &batch).ok()? else {
         return None;
     };
     run_until_idle(node);

@@ -20,7 +20,7 @@ fn ring_replay_after_moves_does_not_duplicate_batches() {
             bytes: 1 << 16,
             seed: Uuid::from_u128(1 << 64),
             tail_bytes: 1 << 20,
- is_eager: true,
+            is_eager: true,
         });
         node.flusher().maintain_rings();
         let partition = |node: &Node| node.topics().partition("t", 0).unwrap();

@@ -74,11 +74,10 @@ fn ring_can_be_removed_on_a_full_disk() {
 }
 
 #[test]
-fn missing_ring_is_unlisted_when_disk_space_is_freed() {
+fn replayed_ring_is_unlisted_when_disk_space_is_freed() {
     let fixture = Fixture::new();
-    fixture.produce(0, 100);
+    (0..2).for_each(|_| fixture.produce(0, 100));
     fixture.disk.kill(false);
-    fixture.disk.remove_file(&ring_files(&fixture.disk)[0]).unwrap();
     fixture
         .disk
         .fail_next(Fault::NoSpace, "/data/weir.meta.tmp".as_ref(), u32::MAX);
@@ -86,5 +85,5 @@ fn missing_ring_is_unlisted_when_disk_space_is_freed() {
     fixture.disk.clear_faults();
     fixture.housekeep();
     assert_eq!(format_of(&fixture.disk), "format=8");
-    assert_eq!(fixture.after_power_cut().ends(), [1, 0]);
+    assert_eq!(fixture.after_power_cut().ends(), [2, 0]);
 }

@@ -9,7 +9,7 @@ use crate::transport::Manifest;
 
 impl Fixture {
     /// Starts a new segment with one batch, and syncs both. The ring is not drained.
-    fn roll(&self) {
+    pub(super) fn roll(&self) {
         let partition = self.partition(0);
         let rolled = partition.with_replica(|replica| replica.with_log(|log| log.roll(0)));
         rolled.unwrap().unwrap();
@@ -19,7 +19,7 @@ impl Fixture {
     }
 
     /// The base offsets of the batches in the segments of `t-0`.
-    fn stored_offsets(&self) -> Vec<i64> {
+    pub(super) fn stored_offsets(&self) -> Vec<i64> {
         let mut offsets = Vec::new();
         for segment in self.partition(0).reader().segments().iter() {
             let mut walk = storage::log::HeaderWalk::new(segment.file().clone(), 0, segment.size());

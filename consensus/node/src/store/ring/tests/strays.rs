@@ -74,7 +74,7 @@ fn stray_segment(disk: &SimulatedDisk) -> Vec<u8> {
 fn produce_to_ring(fixture: &Fixture) -> Vec<u8> {
     (0..3).for_each(|_| fixture.produce(0, 100));
     assert_eq!(fixture.disk.peek_device(&SEGMENT).unwrap(), [0; 0]);
-    fixture.disk.peek_cached(&SEGMENT).unwrap()
+    fixture.batches()
 }
 
 fn assert_stray_keeps_records(replicas: &[i32], is_applied_before_the_cut: bool) {
