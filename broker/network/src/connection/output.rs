@@ -338,3 +338,6 @@ fn poll_io<T>(
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,11 +1,11 @@
-//! A temporary file for tests that can simulate a missing descriptor, a cold page cache and read errors.
+//! A temporary file for tests that can simulate a missing descriptor, a cold page cache, read errors and a log's tail.
 
 use std::fs::File;
 use std::io::{self, IoSlice, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
 
 use storage::disk::DiskFile;
 
@@ -16,6 +16,9 @@ pub(crate) struct TestFile {
     pub(crate) cold: AtomicBool,
     pub(crate) broken: AtomicBool,
     pub(crate) reads: AtomicUsize,
+    tail: Vec<u8>,
+    /// `u64::MAX` if the file has all bytes.
+    tail_start: AtomicU64,
 }
 
 impl TestFile {
@@ -29,7 +32,23 @@ impl TestFile {
             cold,
             broken,
             reads: AtomicUsize::new(0),
+            tail: Vec::new(),
+            tail_start: AtomicU64::new(u64::MAX),
         }
+    }
+
+    /// The bytes from `tail_start` on are only in memory.
+    pub(crate) fn with_tail(content: &[u8], tail_start: usize) -> Self {
+        Self {
+            tail: content[tail_start..].to_vec(),
+            tail_start: AtomicU64::new(tail_start as u64),
+            ..Self::new(&content[..tail_start])
+        }
+    }
+
+    pub(crate) fn write_tail(&self) {
+        self.file.write_all_at(&self.tail, self.buffered_from()).unwrap();
+        self.tail_start.store(u64::MAX, SeqCst);
     }
 }
 
@@ -43,7 +62,14 @@ impl DiskFile for TestFile {
         if self.broken.load(SeqCst) {
             return Err(io::Error::from_raw_os_error(5));
         }
-        self.file.read_at(buf, position)
+        match position.checked_sub(self.buffered_from()) {
+            Some(at) => io::Read::read(&mut &self.tail[at as usize..], buf),
+            None => self.file.read_at(buf, position),
+        }
+    }
+
+    fn buffered_from(&self) -> u64 {
+        self.tail_start.load(SeqCst)
     }
 
     fn read_uncached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
