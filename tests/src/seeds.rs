@@ -19,14 +19,16 @@ pub fn env_number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 
-/// Runs the seeds and panics if any violates an invariant. `run` takes a seed and whether to print the trace.
-pub fn check_seeds(prefix: &str, default_count: u64, run: impl Fn(u64, bool) -> Result<Report, Violation> + Sync) {
+/// Runs the seeds and sums their reports. Panics if any violates an invariant. `run` takes a seed and whether to print the trace.
+pub fn check_seeds(
+    prefix: &str,
+    default_count: u64,
+    run: impl Fn(u64, bool) -> Result<Report, Violation> + Sync,
+) -> Report {
     if let Some(seed) = replay_seed(prefix) {
-        match run(seed, true) {
-            Ok(report) => eprintln!("{report}"),
-            Err(violation) => panic!("{violation}"),
-        }
-        return;
+        let report = run(seed, true).unwrap_or_else(|violation| panic!("{violation}"));
+        eprintln!("{report}");
+        return report;
     }
     let first = env_number(&format!("{prefix}_FIRST")).unwrap_or(0);
     let count = env_number(&format!("{prefix}_SEEDS")).unwrap_or(default_count);
@@ -41,6 +43,7 @@ pub fn check_seeds(prefix: &str, default_count: u64, run: impl Fn(u64, bool) -> 
         eprintln!("{violation}");
     }
     assert!(violations.is_empty(), "{} seeds failed", violations.len());
+    total
 }
 
 /// How many threads can run at once.

@@ -12,7 +12,7 @@ use super::lossy_topic::{FRAGILE, Fragile};
 use super::member::{DATA, Member};
 use super::world::{Event, World};
 use super::{Clients, Workload};
-use crate::simulation::Random;
+use crate::simulation::{Random, STOPPED_WITH_TAIL, has_tails};
 
 impl World {
     pub(super) fn inject_fault(&mut self) {
@@ -246,6 +246,9 @@ impl World {
         }
         self.trace(|| format!("node {id}: {how}"));
         self.report.fault(how);
+        if self.member(id).node.as_deref().is_some_and(has_tails) {
+            self.report.outcome(STOPPED_WITH_TAIL);
+        }
         self.disconnect_all(id);
         self.transactions.iter_mut().for_each(|it| it.end_process(id));
         self.group_workload.iter_mut().for_each(|it| it.end_process(id));

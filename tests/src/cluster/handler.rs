@@ -31,7 +31,7 @@ impl<L> Handler<'_, L> {
         let mut batch = ProducedBatch::new(BatchHeader::parse(&batch).expect("a batch"), batch);
         batch.admitted = Admitted::Unchecked;
         let partition = self.partition(tp)?;
-        let appended = self.host().node.append(&partition, &batch);
+        let appended = self.host().node.append_awaited(&partition, &batch);
         self.await_commit(&partition, appended).await
     }
 

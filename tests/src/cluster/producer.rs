@@ -115,7 +115,12 @@ impl World {
             None => producer.next_batch(now_ms, &mut self.random),
         };
         producer.batch = Some(batch.clone());
-        let appended = match node.append(&partition, &batch) {
+        // Some batches are written through, as with `acks=1`, between those of the other producers.
+        let appended = match producer.id < 0 && producer.batches_built.is_multiple_of(4) {
+            true => node.append(&partition, &batch),
+            false => node.append_awaited(&partition, &batch),
+        };
+        let appended = match appended {
             Ok(appended) => appended,
             // A deposed leader that has not noticed yet may lack batches that a newer leader acknowledged.
             Err(AppendError::Log(LogError::Sequence(error))) => {

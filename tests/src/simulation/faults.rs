@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
+use node::Node;
 use storage::disk::simulated::{CrashOptions, Fault, Keep};
 use storage::journal::GroupId;
 use storage::log::{HeaderWalk, Step};
 
-use super::report::Broken;
+use super::report::{Broken, STOPPED_WITH_TAIL};
 use super::world::{DATA, World};
 
 /// Disk faults that make an operation return an error.
@@ -55,6 +56,11 @@ pub(crate) struct FaultHistory {
     is_low_on_space: bool,
     /// Whether the disk was low on space at any time since the process started.
     was_low_on_space: bool,
+}
+
+/// Whether some batches are in no file of their log yet.
+pub(crate) fn has_tails(node: &Node) -> bool {
+    node.topics().load().partitions().any(|it| it.reader().has_tail())
 }
 
 impl World {
@@ -126,6 +132,9 @@ impl World {
         let ring = self.node().and_then(|node| node.log_dirs()[0].ring_usage());
         if kind == StopKind::PowerCut && ring.is_some_and(|(used, _)| used > storage::ring::BLOCK as u64) {
             self.report.outcome("power cuts with batches in the ring");
+        }
+        if self.node().is_some_and(|node| has_tails(&node)) {
+            self.report.outcome(STOPPED_WITH_TAIL);
         }
         self.report.outcome(match (kind, mid_operation) {
             (StopKind::Kill, false) => "killed between steps",

@@ -26,9 +26,9 @@ mod trace;
 mod world;
 
 pub(crate) use clock::SimulatedClock;
-pub(crate) use faults::{DIR_SYNC_ERRORS, ERRORS};
+pub(crate) use faults::{DIR_SYNC_ERRORS, ERRORS, has_tails};
 pub(crate) use random::Random;
-pub(crate) use report::Broken;
+pub(crate) use report::{APPENDED_TO_TAIL, Broken, STOPPED_WITH_TAIL};
 pub use report::{Report, Violation};
 pub(crate) use settings::{SimulatedSettings, metadata_settings, ring_settings};
 pub(crate) use trace::Trace;

@@ -25,7 +25,7 @@ pub(crate) struct ObservedBatch {
     pub(crate) timestamps: Vec<i64>,
 }
 
-/// A batch appended since the node last started.
+/// A batch appended since the node last started that must survive a kill: it has `acks=1`, or it went to its file.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Written {
     pub(crate) base_offset: i64,

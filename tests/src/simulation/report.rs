@@ -3,6 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+/// Outcomes that show that a simulation reaches the logs' tails.
+pub(crate) const APPENDED_TO_TAIL: &str = "batches appended to a tail";
+pub(crate) const STOPPED_WITH_TAIL: &str = "processes ended with batches in a tail";
+
 /// An invariant violation, before the seed and step are attached.
 #[derive(Debug, Clone)]
 pub(crate) struct Broken {
@@ -76,6 +80,16 @@ impl Report {
     /// How many times an outcome occurred.
     pub(crate) fn count(&self, outcome: &str) -> u64 {
         self.outcomes.get(outcome).copied().unwrap_or_default()
+    }
+
+    /// Panics if the runs hardly put batches into tails, or hardly lost any there. A few seeds prove nothing, and pass.
+    pub fn assert_covers_tails(&self) {
+        let (appended, stopped) = (self.count(APPENDED_TO_TAIL), self.count(STOPPED_WITH_TAIL));
+        assert!(
+            self.seeds < 50 || (appended > self.seeds && stopped > self.seeds / 20),
+            "{} seeds have {appended} {APPENDED_TO_TAIL}, and {stopped} {STOPPED_WITH_TAIL}",
+            self.seeds
+        );
     }
 
     /// Adds the counts of another run.

@@ -16,6 +16,13 @@ impl World {
         }
         self.trace("the disk is full except for the reserve");
         self.complete_requests()?;
+        // A node counts its tails as used space, so they are not part of the reserve.
+        if let Some(node) = self.node() {
+            node.topics()
+                .load()
+                .partitions()
+                .for_each(|it| _ = it.reader().write_tail());
+        }
         let used = self.used_bytes();
         self.disk.set_capacity(Some(used + self.reserve_bytes / 2));
         self.trigger_space_check()?;

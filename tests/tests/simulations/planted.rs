@@ -234,3 +234,8 @@ fn catches_compaction_on_unconfirmed_settings() {
 fn catches_ring_freed_before_sync() {
     in_a_node_with_a_ring(Bug::RingFreedBeforeSync, 0..100);
 }
+
+#[test]
+fn catches_batch_with_acks_1_left_in_the_tail() {
+    in_a_node_with_a_ring(Bug::TailAckedByLeader, 0..100);
+}

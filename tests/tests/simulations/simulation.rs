@@ -39,9 +39,10 @@ fn every_seed_keeps_the_invariants_on_an_encrypted_disk() {
 /// Controlled by `WEIR_SIM_RING_SEEDS` and `WEIR_SIM_RING_SEED`.
 #[test]
 fn every_seed_keeps_the_invariants_with_a_write_ahead_ring() {
-    check_seeds("WEIR_SIM_RING", SEEDS, |seed, is_verbose| {
+    let report = check_seeds("WEIR_SIM_RING", SEEDS, |seed, is_verbose| {
         run(seed, Options::with_ring(seed, is_verbose))
     });
+    report.assert_covers_tails();
 }
 
 #[test]

@@ -9,7 +9,7 @@ use storage::record_batch::{Admitted, BatchBuilder, BatchHeader, Marker, Produce
 
 use super::plan::TRANSIENT;
 use crate::cluster::world::World;
-use crate::simulation::{Broken, Random};
+use crate::simulation::{APPENDED_TO_TAIL, Broken, Random};
 
 /// The ids of the transactional producers.
 const PRODUCERS: [i64; 2] = [1, 2];
@@ -83,7 +83,7 @@ impl World {
                 value_bytes,
                 &mut self.random,
             );
-            (node.append(partition, &batch), batch)
+            (node.append_awaited(partition, &batch), batch)
         } else {
             return None;
         };
@@ -91,6 +91,9 @@ impl World {
             // Creating a `Commit` requests a prompt flush.
             drop(Commit::new(partition.clone(), appended.end()));
             self.report.outcome("written");
+            if partition.reader().has_tail() {
+                self.report.outcome(APPENDED_TO_TAIL);
+            }
         }
         Some(batch)
     }

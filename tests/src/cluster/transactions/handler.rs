@@ -27,7 +27,7 @@ impl Handler<'_, Ledger> {
             Request::FetchOffset { group, is_stable } => self.fetch_offset(&group, is_stable).await,
             Request::InjectState(batch) => {
                 let partition = self.partition(&(TRANSACTION_STATE_TOPIC.into(), 0))?;
-                let appended = self.host().node.append(&partition, &batch);
+                let appended = self.host().node.append_awaited(&partition, &batch);
                 self.await_commit(&partition, appended).await?;
                 // Restart the node, so that its coordinator loads the injected records.
                 self.stage.to_restart.set(Some(self.id));
@@ -43,7 +43,7 @@ impl Handler<'_, Ledger> {
         let partition = self.partition(tp)?;
         let (broker, partitions) = (self.broker(), [partition.clone()]);
         batch.admitted = producer_of(identity).verify(&*broker, &partitions).await.remove(0)?;
-        let appended = self.host().node.append(&partition, &batch);
+        let appended = self.host().node.append_awaited(&partition, &batch);
         self.await_commit(&partition, appended).await.map(Reply::Offset)
     }
 

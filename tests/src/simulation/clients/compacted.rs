@@ -82,7 +82,7 @@ impl World {
             Err(error) => return broken("a valid batch is accepted", error.to_string()),
         };
         let end = partition.reader().end_offset();
-        let result = node.append(partition, &valid);
+        let result = node.append_awaited(partition, &valid);
         let (base, is_certain) = match &result {
             Ok(Append::Written(appended)) => (appended.start.offset, !self.is_stopped()),
             Ok(Append::Duplicate { .. }) => return broken("a new batch is not a duplicate", format!("{partition}")),

@@ -18,7 +18,7 @@ use tokio::sync::oneshot::error::TryRecvError;
 
 use super::super::invariants::{ACKED_SURVIVES, EXACTLY_ONCE};
 use super::super::model::{SentBatch, Written};
-use super::super::report::{Broken, broken};
+use super::super::report::{APPENDED_TO_TAIL, Broken, broken};
 use super::super::world::World;
 
 const BELOW_WATERMARK: &str = "2 an acknowledged batch is below the high watermark";
@@ -146,7 +146,7 @@ impl World {
     fn produce_plain(&mut self, partition: &Arc<Partition>) -> Result<(), Broken> {
         let (batch, _) = self.new_batch(partition, None);
         let is_all = self.random.percent(70);
-        let Some(append) = self.append(partition, &batch)? else {
+        let Some(append) = self.append(partition, &batch, is_all)? else {
             return Ok(());
         };
         match append {
@@ -201,7 +201,7 @@ impl World {
         else {
             return Ok(());
         };
-        let Some(append) = self.append(partition, &batch)? else {
+        let Some(append) = self.append(partition, &batch, true)? else {
             return Ok(());
         };
         let base = match &append {
@@ -243,7 +243,7 @@ impl World {
         let Some((batch, base)) = self.random.pick(&known).cloned() else {
             return Ok(());
         };
-        match self.append(partition, &batch)? {
+        match self.append(partition, &batch, true)? {
             Some(Append::Duplicate { base_offset, .. }) if base.is_none_or(|base| base == base_offset) => {
                 self.report.checked(EXACTLY_ONCE);
                 self.report.outcome("resent batches deduplicated");
@@ -257,15 +257,18 @@ impl World {
         }
     }
 
-    /// Appends one batch. Returns `None` if it was rejected or the node stopped before responding.
-    fn append(&mut self, partition: &Arc<Partition>, batch: &Batch) -> Result<Option<Append>, Broken> {
+    /// Appends one batch, with `acks=all` or `acks=1`. Returns `None` if it was rejected or the node stopped before responding.
+    fn append(&mut self, partition: &Arc<Partition>, batch: &Batch, is_all: bool) -> Result<Option<Append>, Broken> {
         let Some(node) = self.node() else { return Ok(None) };
         let rules = partition.settings().rules.clone();
         let valid: ProducedBatch = match validate_produced(&batch.bytes, &rules, self.clock.wall_ms()) {
             Ok(valid) => valid,
             Err(error) => return broken("a valid batch is accepted", error.to_string()),
         };
-        let result = node.append(partition, &valid);
+        let result = match is_all {
+            true => node.append_awaited(partition, &valid),
+            false => node.append(partition, &valid),
+        };
         let has_stopped = self.is_stopped();
         let may_be_in_log = match &result {
             Ok(_) => true,
@@ -279,7 +282,9 @@ impl World {
         }
         match result {
             Ok(append) => {
-                if let Append::Written(appended) = &append {
+                if is_all && partition.reader().has_tail() {
+                    self.report.outcome(APPENDED_TO_TAIL);
+                } else if let Append::Written(appended) = &append {
                     let written = Written {
                         base_offset: appended.start.offset,
                         token: batch.token,
