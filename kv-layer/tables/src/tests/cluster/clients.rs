@@ -122,7 +122,7 @@ impl Client {
         let bytes = batch.build();
         let header = BatchHeader::parse(&bytes).unwrap();
         let operation = recorder.begin("produce", vec![(id, value)]);
-        if let Ok(appended) = node.append(&partition, &ProducedBatch::new(header, bytes))
+        if let Ok(appended) = node.append_awaited(&partition, &ProducedBatch::new(header, bytes))
             && partition.committed(appended.end()).await == Ok(Committed::Yes)
         {
             recorder.complete(operation);

@@ -9,12 +9,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use model::Index;
-use node::Clock;
+use node::{Clock, RingSettings};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use storage::disk::SimulatedDisk;
 use storage::disk::simulated::{CrashOptions, Fault};
 use storage::record_batch::ProducedBatch;
+use uuid::Uuid;
 
 use super::fixture::{CACHED, SKIPS_INVALID, TOPIC, TestClock, TestEnv, wait};
 use crate::Decided;
@@ -64,6 +65,8 @@ pub(crate) struct World {
     write_caching: bool,
     /// Producers may write invalid records.
     skips_invalid: bool,
+    /// Small flushes go into a write-ahead ring, and the newest rows are read from the log's tail.
+    has_ring: bool,
     /// Each record that was appended, by its offset.
     log: BTreeMap<i64, Record>,
     /// Responses depend on the records below this offset, so they must never be lost.
@@ -88,6 +91,7 @@ impl World {
             clock: Arc::default(),
             write_caching,
             skips_invalid: !write_caching && random.random_bool(0.3),
+            has_ring: seed % 2 == 1,
             random,
             log: BTreeMap::new(),
             acked_end: 0,
@@ -123,6 +127,7 @@ impl World {
                 96 => {
                     self.clock.advance(500);
                     env.node.housekeep();
+                    env.node.flusher().maintain_rings();
                     self.expire_rows(&env);
                 }
                 97 if self.random.random_bool(0.5) => self.maintain_unique(&env),
@@ -147,7 +152,17 @@ impl World {
             (_, true) => SKIPS_INVALID,
             _ => TOPIC,
         };
-        TestEnv::start_indexed(&self.disk, &self.clock, topic, &indexes)
+        let env = TestEnv::start_indexed(&self.disk, &self.clock, topic, &indexes);
+        if self.has_ring {
+            env.node.use_rings(RingSettings {
+                bytes: 256 << 10,
+                tail_bytes: 1 << 20,
+                seed: Uuid::from_u128(self.disk.operations().into()),
+                is_eager: true,
+            });
+            env.node.flusher().maintain_rings();
+        }
+        env
     }
 
     fn trace(&self, what: impl FnOnce() -> String) {

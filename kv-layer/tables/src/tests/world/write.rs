@@ -177,7 +177,7 @@ impl World {
         let rows: Vec<_> = records.iter().map(|(key, value, _)| (*key, value.clone())).collect();
         let verdict = self.predict_unique(env, &rows);
         let end = env.table.reader.end_offset();
-        let appended = env.node.append(&env.table.partition, &batch);
+        let appended = env.node.append_awaited(&env.table.partition, &batch);
         self.trace(|| format!("produced: {records:?}: {appended:?}"));
         match (appended, verdict.taken) {
             (Ok(Append::Written(written)), None) => {
@@ -202,7 +202,7 @@ impl World {
     /// A retried batch must be acknowledged as a duplicate, even if other rows have its unique values by now.
     fn retry_batch(&mut self, env: &TestEnv) {
         let Some((batch, at)) = &self.producer.last else { return };
-        let appended = env.node.append(&env.table.partition, batch);
+        let appended = env.node.append_awaited(&env.table.partition, batch);
         assert!(
             matches!(appended, Ok(Append::Duplicate { base_offset, .. }) if base_offset == *at),
             "{appended:?} for a retry of the batch at {at}"
