@@ -127,7 +127,7 @@ class ReleasedData(unittest.TestCase):
         self.check("restored", ignored=("user ",))
 
     def test_ring_restores_a_batch_that_the_segment_lost(self):
-        # A kill leaves the segments complete. Only after a power loss does recovery depend on the ring's content.
+        # In that release, a kill left the segments complete, so recovery would not need the ring's content.
         for shape in ("sealed", "cluster"):
             with self.subTest(shape), unpacked("4b8d80b7") as sandbox:
                 segments = list(sandbox.folder.glob(f"{shape}/*/redis-0/*.log"))

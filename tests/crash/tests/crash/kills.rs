@@ -52,7 +52,7 @@ fn acknowledged_records_survive_kills() {
         stats.load.acknowledged > 0 && stats.load.commits > 0 && stats.load.topics > 0,
         "{stats}"
     );
-    stats.ring.assert_mostly_in_use();
+    stats.ring.assert_used_in_recovery();
 }
 
 fn run_kill_cycles(fixture: &mut Fixture, seed: u64, kills: u64, stats: &mut Stats) -> Result<(), String> {

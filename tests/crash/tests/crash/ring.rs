@@ -50,17 +50,12 @@ impl RingCoverage {
         }
     }
 
-    /// In a long run, the ring must be in use at most crashes.
-    pub(crate) fn assert_mostly_in_use(&self) {
+    /// In a long run, the ring must be in use at most crashes, and recovery must have restored records from it.
+    pub(crate) fn assert_used_in_recovery(&self) {
         assert!(
             self.crashes < MIN_SAMPLE_SIZE || 2 * self.with_ring > self.crashes,
             "{self}: a broker creates no ring on tmpfs, so TMPDIR must be on a disk"
         );
-    }
-
-    /// In a long run of power cuts, recovery must also have restored records from the ring.
-    pub(crate) fn assert_used_in_recovery(&self) {
-        self.assert_mostly_in_use();
         assert!(self.crashes < MIN_SAMPLE_SIZE || self.restored_logs > 0, "{self}");
     }
 }

@@ -8,6 +8,7 @@ import static weir.compat.Tool.FEATURES;
 import static weir.compat.Tool.LOG_DIRS;
 import static weir.compat.Tool.METADATA_QUORUM;
 
+import java.nio.ByteBuffer;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
@@ -133,6 +134,7 @@ final class ToolClusterScenes {
             }
         }
         String log = partition(topic, 0).resolve("00000000000000000000.log").toString();
+        awaitBatchesInFile(Path.of(log), 5);
         scene.run(DUMP_LOG, "--files", log).says("baseOffset: 12 lastOffset: 14 count: 3 .*compresscodec: zstd .*isvalid: true");
         scene.run(DUMP_LOG, "--files", log, "--deep-iteration").says("offset: 14 CreateTime: <time> keySize: 5");
         scene.run(DUMP_LOG, "--files", log, "--print-data-log").says("key: key 2 payload: zstd");
@@ -157,6 +159,7 @@ final class ToolClusterScenes {
         Path folder = partition(topic, 0);
         Expect.eventually("sealed segments", () -> names(folder, ".log").size() == 2 && !names(folder, ".snapshot").isEmpty());
         List<String> logs = names(folder, ".log");
+        awaitBatchesInFile(folder.resolve(logs.get(1)), 2);
         String first = folder.resolve(logs.get(0)).toString().replace(".log", "");
         scene.run(DUMP_LOG, "--files", first + ".index").says("offset: \\d+ position: \\d+");
         scene.run(DUMP_LOG, "--files", first + ".index", "--index-sanity-check").says("passed sanity check");
@@ -168,6 +171,18 @@ final class ToolClusterScenes {
                 .says("producerId: <n> producerEpoch: 0");
         scene.run(DUMP_LOG, "--files", folder.resolve(logs.get(1)).toString(), "--max-bytes", "15000")
                 .mask("producerId: \\d+", "producerId: <n>").mask("crc: \\d+", "crc: <n>").says("baseOffset");
+    }
+
+    /** Weir writes the newest batches to their segment a few seconds after acknowledging them. */
+    private static void awaitBatchesInFile(Path segment, int wanted) throws Exception {
+        Expect.eventually(wanted + " batches in " + segment, () -> {
+            ByteBuffer bytes = ByteBuffer.wrap(Files.readAllBytes(segment));
+            int end = 0;
+            for (int batch = 0; batch < wanted && end <= bytes.limit(); batch++) {
+                end += 12 + (end + 12 <= bytes.limit() ? bytes.getInt(end + 8) : 0);
+            }
+            return end <= bytes.limit();
+        });
     }
 
     private static List<String> names(Path folder, String suffix) throws Exception {
