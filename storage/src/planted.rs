@@ -294,6 +294,8 @@ pub enum Bug {
     TailSurvivesTruncation,
     /// The tail of a closed log is written into a file that a reopened log has taken over.
     TailWrittenAfterClose,
+    /// A round appends a client's request although it has declined an earlier one.
+    RoundOvertakesDeclined,
     /// The write-ahead ring is freed although a tail could not be written.
     RingFreedWithUnwrittenTail,
     /// A replica removes uploaded segments although the leader may be disabling tiering.

@@ -386,8 +386,9 @@ impl Session {
                 });
             }
         }
-        let partitions = &self.partitions;
-        self.order.retain(|key| partitions.contains_key(key));
+        if !request.forgotten_topics_data.is_empty() {
+            self.order.retain(|key| self.partitions.contains_key(key));
+        }
         let requested = self.order.iter().filter_map(|key| self.partitions.get(key));
         requested.map(|(requested, _)| requested.clone()).collect()
     }
@@ -447,7 +448,8 @@ fn partitions_of(request: &FetchRequest) -> Vec<PartitionRequest> {
             max_bytes: partition.partition_max_bytes,
         }));
     }
-    if requested.len() > 1 {
+    let is_ascending = |a: &PartitionRequest, b: &PartitionRequest| a.key.partition < b.key.partition;
+    if !requested.is_sorted_by(is_ascending) {
         deduplicate(&mut requested);
     }
     requested

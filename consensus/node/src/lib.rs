@@ -51,6 +51,7 @@ pub use maintenance::{
     CleanRound, Cleaner, CleanerCounters, CleanerSettings, DeleteRecordsError, ScrubCounters, Scrubber,
 };
 pub use node::Node;
+pub use node::rounds::{Lane, Placed, RoundOutcome, Staged, StagedBatch, Ticket};
 pub use reconciler::TopicObserver;
 pub use reconciler::locator::{Leader, Located, Locator, TopicKey};
 pub use reconciler::metadata_log::{MetadataError, Proposal, replay_files};

@@ -11,7 +11,7 @@ use super::log_start::is_start_entry;
 use super::membership;
 use super::read_index::{is_read_index, read_context_from_wire};
 use super::remote_state::decode_remote_pointer;
-use super::{Core, Durability, Replica};
+use super::{Core, Replica};
 use crate::descriptor::Descriptor;
 use crate::error::ReplicaError;
 
@@ -99,11 +99,9 @@ impl Replica {
         let (Some(core), message) = (self.core(), &peer.message) else {
             return false;
         };
-        let (raft, memory) = (&core.node.raft, &core.tail_memory);
+        let raft = &core.node.raft;
         let headers = peer.batches.iter().filter_map(|bytes| BatchHeader::parse(bytes).ok());
-        // Other threads take memory meanwhile, so leave a margin.
-        memory.room() > memory.limit() / 4
-            && core.durability == Durability::Synced
+        core.has_room_in_tail()
             && (raft.state, raft.term, raft.raft_log.last_index()) == (StateRole::Follower, message.term, message.index)
             && core.queued.is_empty()
             && message.entries.len() == peer.batches.len()

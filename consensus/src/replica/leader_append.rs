@@ -108,6 +108,20 @@ impl Replica {
         })?
     }
 
+    /// Like [`Replica::append_produced`], but only if that needs no I/O, and the batch is new and cannot overtake another of its
+    /// producer. Otherwise nothing changes.
+    pub fn append_in_memory(&mut self, batch: &ProducedBatch, now_ms: i64) -> Option<Appended> {
+        let (core, header) = (self.core()?, &batch.header);
+        let log = &core.node.store().log;
+        // The log accepts any sequence number from an unknown producer.
+        let is_ordered = || header.base_sequence == 0 || log.producers().get(header.producer_id).is_some();
+        let is_plain = core.has_room_in_tail() && (!header.has_producer() || is_ordered());
+        match (is_plain && log.tail_takes([*header], now_ms)).then(|| self.append_produced(batch, now_ms))? {
+            Ok(Append::Written(appended)) => Some(appended),
+            Ok(Append::Duplicate { .. }) | Err(_) => None,
+        }
+    }
+
     /// Appends fail with [`AppendError::NotReady`] until the journal is synced up to this position.
     pub fn append_barrier(&self) -> Option<JournalPosition> {
         self.core().map(|core| core.barrier)
@@ -245,6 +259,11 @@ impl Core {
         self.proposed.push_back((index, appended.end));
         self.uncommitted_bytes += batch.bytes.len() as u64;
         Ok(appended)
+    }
+
+    /// Whether the next batches can go to the tail. Other threads take memory meanwhile, so this leaves a margin.
+    pub(super) fn has_room_in_tail(&self) -> bool {
+        self.durability == Durability::Synced && self.tail_memory.room() > self.tail_memory.limit() / 8
     }
 
     /// Appends the batch of this Raft entry to the log, and anchors a new segment.

@@ -124,7 +124,7 @@ impl Log {
         self.track_batch(&segment, (&header, marker), start.position, now_ms);
         self.mark_dirty(&segment, bytes.len() as u64);
         segment.set_size(end.position);
-        *self.reader.end.write() = end;
+        self.reader.end.set([end]);
         let rolled = std::mem::take(&mut self.active.is_new);
         Ok(Appended {
             header,
@@ -296,7 +296,7 @@ impl Log {
         self.dirty.directory = true;
         self.dirty.checkpoint_due = true;
         self.active = ActiveSegment::new(segment, now_ms, true);
-        *self.reader.end.write() = LogPosition::segment_start(end.offset);
+        self.reader.end.set([LogPosition::segment_start(end.offset)]);
         Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! The transactions that hold back the last stable offset: open ones, and those whose marker is not committed yet.
 //!
 //! Invariant: the last stable offset is the high watermark, or the lowest first offset of these if that is lower; but never below the
-//! log start offset. It is published with the high watermark, under one lock.
+//! log start offset. It is published together with the high watermark.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering;

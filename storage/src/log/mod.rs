@@ -91,6 +91,7 @@ use error::io_error;
 use flush_state::FlushState;
 use io_failures::IoFailures;
 use last_stable_offset::UnstableTxns;
+use reader::Published;
 
 /// Upper bound on the time between two periodic producer expiry runs.
 const MAX_EXPIRY_INTERVAL_MS: i64 = 60_000;
@@ -200,14 +201,14 @@ impl Log {
             files: files.clone(),
             start: segments[0].base_offset().into(),
             segments: ArcSwap::from_pointee(segments),
-            end: RwLock::new(end),
-            watermarks: RwLock::default(),
+            end: Published::new([end]),
+            watermarks: Published::new([LogPosition::default(); 2]),
             has_aborts: false.into(),
             is_in_transaction: false.into(),
             has_unstable: false.into(),
-            committed: 0.into(),
             epochs: RwLock::new(epochs),
             corruption: ArcSwapOption::empty(),
+            is_corrupt: false.into(),
             suspected: ArcSwapOption::empty(),
             unavailable: OnceLock::new(),
             io_failures: IoFailures::default(),

@@ -5,6 +5,7 @@
 
 mod by_time;
 mod position;
+mod published;
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -14,6 +15,7 @@ use parking_lot::{Mutex, RwLock};
 
 pub use by_time::TimestampedOffset;
 pub use position::{LogPosition, Watermarks};
+pub(super) use published::Published;
 
 use super::batch_reader::{BatchReader, NextBatch};
 use super::error::{Corruption, LogError};
@@ -102,15 +104,16 @@ pub struct LogReader {
     pub(super) files: LogFiles,
     pub(super) segments: ArcSwap<Vec<Arc<Segment>>>,
     pub(super) start: AtomicI64,
-    pub(super) end: RwLock<LogPosition>,
-    pub(super) watermarks: RwLock<Watermarks>,
+    pub(super) end: Published<1>,
+    /// The high watermark and the last stable offset.
+    pub(super) watermarks: Published<2>,
     pub(super) has_aborts: AtomicBool,
     pub(super) is_in_transaction: AtomicBool,
     pub(super) has_unstable: AtomicBool,
-    /// A lock-free copy of the high watermark's offset, for hot read paths.
-    pub(super) committed: AtomicI64,
     pub(super) epochs: RwLock<LeaderEpochs>,
     pub(super) corruption: ArcSwapOption<Corruption>,
+    /// Whether `corruption` is set, which is cheaper to load.
+    pub(super) is_corrupt: AtomicBool,
     pub(super) suspected: ArcSwapOption<Suspected>,
     /// If set, why the log could not be opened. All reads then fail.
     pub(super) unavailable: OnceLock<String>,
@@ -127,22 +130,23 @@ impl LogReader {
 
     /// The log end offset: the one that the next record gets.
     pub fn end_offset(&self) -> i64 {
-        self.end.read().offset
+        self.end().offset
     }
 
     /// The log end offset and its file position.
     pub fn end(&self) -> LogPosition {
-        *self.end.read()
+        self.end.get()[0]
     }
 
     /// The end of the committed records, up to which consumers may read.
     pub fn high_watermark(&self) -> LogPosition {
-        self.watermarks.read().committed
+        self.watermarks.get()[0]
     }
 
     /// The high watermark and the last stable offset.
     pub fn watermarks(&self) -> Watermarks {
-        *self.watermarks.read()
+        let [committed, stable] = self.watermarks.get();
+        Watermarks { committed, stable }
     }
 
     /// Whether the last stable offset is below the high watermark. Lock-free.
@@ -156,11 +160,13 @@ impl LogReader {
     }
 
     pub(super) fn set_watermarks(&self, new: Watermarks) {
-        let mut watermarks = self.watermarks.write();
-        *watermarks = new;
-        self.has_unstable
-            .store(new.stable.offset < new.committed.offset, Ordering::Release);
-        self.committed.store(new.committed.offset, Ordering::Release);
+        // The flag is set whenever a reader may find unstable records.
+        let has_unstable = new.stable.offset < new.committed.offset;
+        if has_unstable {
+            self.has_unstable.store(true, Ordering::Release);
+        }
+        self.watermarks.set([new.committed, new.stable]);
+        self.has_unstable.store(has_unstable, Ordering::Release);
     }
 
     /// A read limit at the batch boundary `offset`. Its byte position is resolved on use.
@@ -171,12 +177,12 @@ impl LogReader {
 
     /// The offset of [`Self::high_watermark`].
     pub fn committed(&self) -> i64 {
-        self.committed.load(Ordering::Acquire)
+        self.high_watermark().offset
     }
 
     /// The confirmed corruption, if any.
     pub fn damage(&self) -> Option<Arc<Corruption>> {
-        self.corruption.load_full()
+        self.is_corrupt.load(Ordering::Acquire).then(|| self.corruption.load_full())?
     }
 
     pub(super) fn corruption_in(&self, segment: &Segment) -> Option<Arc<Corruption>> {
@@ -199,6 +205,7 @@ impl LogReader {
     pub fn set_damage(&self, damage: Corruption) {
         if self.damage().is_none_or(|known| damage.offset < known.offset) {
             self.corruption.store(Some(Arc::new(damage)));
+            self.is_corrupt.store(true, Ordering::Release);
         }
     }
 
@@ -216,8 +223,8 @@ impl LogReader {
     /// Fails if `offset` is at or after known corruption, or if the log could not be opened.
     pub fn check_damage(&self, offset: i64) -> Result<(), LogError> {
         self.check_available()?;
-        match self.corruption.load().as_deref() {
-            Some(damage) if offset >= damage.offset => Err(LogError::Damaged(damage.clone())),
+        match self.damage() {
+            Some(damage) if offset >= damage.offset => Err(LogError::Damaged(Corruption::clone(&damage))),
             _ => Ok(()),
         }
     }

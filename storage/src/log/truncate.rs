@@ -46,7 +46,7 @@ impl Log {
         let was_active = keep == segments.len();
         self.truncate_aborts(to.offset)?;
         // Lower the log end first, so that no reader enters the truncated range.
-        *self.reader.end.write() = to;
+        self.reader.end.set([to]);
         let resume = self.reopen_index(&segment, was_active, to)?;
         segment.set_size(to.position);
         self.reindex_from(&segment, resume)?;

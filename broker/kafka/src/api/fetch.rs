@@ -145,7 +145,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         ..fetch
     });
     Outcome::later(async move {
-        let mut reads = fetch.wait_for_records(&context, deadline, interrupt).await;
+        let mut reads = fetch.wait_for_records(&context, (deadline, will_wait), interrupt).await;
         if needs_leader_check(&reads) {
             confirm_leadership(&mut reads).await;
         }
@@ -287,10 +287,19 @@ impl Fetch {
     async fn wait_for_records(
         self: &Arc<Self>,
         context: &Arc<Context>,
-        deadline: Instant,
+        (deadline, is_at_log_ends): (Instant, bool),
         mut interrupt: FetchInterrupt,
     ) -> Vec<PartitionRead> {
         let (mut missing, began, mut is_woken) = (None, Instant::now(), false);
+        if is_at_log_ends {
+            let wakeup = Arc::new(Notify::new());
+            if self.watch_if_caught_up(context, &wakeup) {
+                (missing, is_woken) = (Some(vec![false; self.fetching.asked.len()]), true);
+                if !is_woken_in_time(&wakeup, deadline, &mut interrupt).await {
+                    return self.read_async(context, &wakeup).await;
+                }
+            }
+        }
         loop {
             let wakeup = Arc::new(Notify::new());
             // Read after registering the watches, so that no update is missed. The read after a wake-up usually ends the fetch.
@@ -312,12 +321,32 @@ impl Fetch {
             if std::mem::take(&mut is_woken) {
                 continue;
             }
-            tokio::select! {
-                () = wakeup.notified() => is_woken = true,
-                () = tokio::time::sleep_until(deadline) => return reads,
-                () = interrupt.triggered() => return reads,
+            is_woken = is_woken_in_time(&wakeup, deadline, &mut interrupt).await;
+            if !is_woken {
+                return reads;
             }
         }
+    }
+
+    /// Watches the partitions for as long as each is led here, and has neither records nor an error to report. Returns whether that
+    /// holds for all, so that the fetch can wait without reading them.
+    fn watch_if_caught_up(&self, context: &Context, wakeup: &Arc<Notify>) -> bool {
+        if self.from_replica || self.selector.allows_follower || self.auth_errors.iter().any(Option::is_some) {
+            return false;
+        }
+        let mut caught_up = 0;
+        self.any_local_partition(context, |partition, requested| {
+            partition.watch(wakeup.clone());
+            let (reader, from) = (partition.reader(), requested.fetch_offset);
+            let claimed = [requested.current_leader_epoch, requested.last_fetched_epoch];
+            let is_current = |epoch| claimed.iter().all(|it| *it < 0 || *it == epoch);
+            let is_caught_up = from == reader.committed()
+                && partition.leader_epoch().is_some_and(is_current)
+                && reader.check_damage(from).is_ok();
+            caught_up += usize::from(is_caught_up);
+            !is_caught_up
+        });
+        caught_up > 0 && caught_up == self.fetching.asked.len()
     }
 
     /// Drops the records that the client has lost the permission for while it waited.
@@ -437,6 +466,16 @@ impl Fetch {
         response.node_endpoints = leader_hints::endpoints(context, &self.connection.listener, named).collect();
         response.topics = group_by_topic(found);
         response.into_response(&self.header).into()
+    }
+}
+
+/// Waits for `wakeup`. Returns `false` if the fetch must end first.
+async fn is_woken_in_time(wakeup: &Notify, deadline: Instant, interrupt: &mut FetchInterrupt) -> bool {
+    tokio::select! {
+        biased;
+        () = wakeup.notified() => true,
+        () = tokio::time::sleep_until(deadline) => false,
+        () = interrupt.triggered() => false,
     }
 }
 

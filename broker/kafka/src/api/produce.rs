@@ -1,6 +1,7 @@
 //! Produce, versions 3 to 13. As in Kafka, versions 0 to 2 are advertised but close the connection.
 //!
-//! Batches are validated and appended before the handler returns, so a connection's requests append in arrival order.
+//! A connection's requests append in arrival order. Most wait for the node's next round ([`staging`]). The others are appended
+//! directly, before the handler returns unless an earlier request is still staged.
 //! Batches that are slow to decompress or recompress, or that need partition verification ([`transactional`]), go to a
 //! bounded pool ([`validation_pool`]), followed in order by the connection's later batches.
 //!
@@ -13,6 +14,7 @@ mod error;
 mod id_collision;
 mod row_validation;
 mod schema_validation;
+mod staging;
 mod table_wait;
 mod transactional;
 mod validation_pool;
@@ -28,7 +30,7 @@ use storage::record_batch::{BatchError, BatchHeader, TimestampType, check_front,
 use tokio::time::Instant;
 
 use node::metadata::topic_name::is_internal_topic;
-use node::{Commit, Committed, Partition};
+use node::{Commit, Committed, Partition, RoundOutcome, Ticket};
 pub(super) use validation_pool::ValidationPool;
 use weir_coordinator::error_codes as errors;
 use weir_metrics::Limit;
@@ -57,7 +59,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     }
     let kind = classify_batches(&body.topics);
     deduplicate(&mut body.topics);
-    let (connection, timeout_ms) = (request.connection.id, body.timeout_ms);
+    let deadline = Instant::now() + super::metadata_change::timeout_of(body.timeout_ms);
     let mut job = ProduceJob {
         context: context.clone(),
         connection: request.connection.clone(),
@@ -67,8 +69,10 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         responses: Vec::with_capacity(body.topics.len()),
         topics: body.topics,
         next: (0, 0),
+        answered: 0,
         waiting: Vec::new(),
         verifications: None,
+        round: RoundOutcome::default(),
     };
     let transactional = match (kind, body.transactional_id) {
         (Ok(BatchKind::Plain), _) => Ok(None),
@@ -78,14 +82,57 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         (Ok(BatchKind::Transactional), None) => Err((ResponseError::TransactionalIdAuthorizationFailed, None)),
         (Err(error), _) => Err((errors::of_batch(&error), Some(error.to_string()))),
     };
-    let mut unverified = match transactional {
+    let unverified = match transactional {
         Ok(transactional) => transactional,
         Err((error, message)) => {
             job.reject_remaining(error, message.as_deref());
-            return respond_after_commit(request.header, job, timeout_ms);
+            return respond_after_commit(request.header, job, deadline);
         }
     };
-    let pool = &context.validation_pool;
+    let (lane, limits) = (&request.connection.sequence.lane, (request.body.len(), deadline));
+    let may_stage = lane.begin_request() && unverified.is_none();
+    if let Some(staged) = may_stage.then(|| job.try_stage(context)).flatten() {
+        return Outcome::later(async move {
+            let ticket = job.await_round(staged, deadline).await;
+            append_in_turn(ticket, request.header, job, None, limits).await
+        });
+    }
+    match lane.defer_if_busy() {
+        Some(ticket) => Outcome::later(append_in_turn(ticket, request.header, job, unverified, limits)),
+        None => append_directly(context, request.header, job, unverified, limits),
+    }
+}
+
+/// Calls [`append_directly`] after the connection's earlier requests are appended.
+async fn append_in_turn(
+    ticket: Ticket,
+    header: RequestHeader,
+    job: ProduceJob,
+    unverified: Option<TransactionalBatches>,
+    limits: (usize, Instant),
+) -> Outcome {
+    ticket.turn().await;
+    let outcome = append_directly(&job.context.clone(), header, job, unverified, limits);
+    drop(ticket);
+    resolved(outcome).await
+}
+
+async fn resolved(outcome: Outcome) -> Outcome {
+    match outcome {
+        Outcome::Later(later) => later.await,
+        known => known,
+    }
+}
+
+/// Appends the batches that no round has appended, and responds.
+fn append_directly(
+    context: &Context,
+    header: RequestHeader,
+    mut job: ProduceJob,
+    mut unverified: Option<TransactionalBatches>,
+    (request_bytes, deadline): (usize, Instant),
+) -> Outcome {
+    let (pool, connection) = (&context.validation_pool, job.connection.id);
     let mut weight = None;
     // If this connection has work in the pool, queue behind it to keep the batches in order.
     if !pool.has_requests_from(connection) {
@@ -96,7 +143,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         if unverified.is_none() {
             weight = job.run(context, ValidationSite::Connection);
             if weight.is_none() {
-                return respond_after_commit(request.header, job, timeout_ms);
+                return respond_after_commit(header, job, deadline);
             }
         }
     }
@@ -104,9 +151,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         // The request will be queued, or rejected with a retriable error.
         context.limits.reached(Limit::HeavyBatches);
     }
-    let Some(slot) = pool.try_reserve(request.body.len()) else {
+    let Some(slot) = pool.try_reserve(request_bytes) else {
         job.reject_remaining(ResponseError::RequestTimedOut, None);
-        return respond_after_commit(request.header, job, timeout_ms);
+        return respond_after_commit(header, job, deadline);
     };
     job.request_flush();
     let done = match unverified {
@@ -119,13 +166,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             pool.prepare_and_run(connection, slot, verified, ProduceJob::run_in_pool)
         }
     };
-    let header = request.header;
     Outcome::later(async move {
         match done.await {
-            Ok(job) => match respond_after_commit(header, job, timeout_ms) {
-                Outcome::Later(later) => later.await,
-                known => known,
-            },
+            Ok(job) => resolved(respond_after_commit(header, job, deadline)).await,
             Err(_) => Outcome::Close("cannot validate the batches of a Produce request".into()),
         }
     })
@@ -183,7 +226,7 @@ fn classify_batches(topics: &[ProduceTopic]) -> Result<BatchKind, BatchError> {
 }
 
 /// Responds after the pending batches are committed.
-fn respond_after_commit(header: RequestHeader, job: ProduceJob, timeout_ms: i32) -> Outcome {
+fn respond_after_commit(header: RequestHeader, job: ProduceJob, deadline: Instant) -> Outcome {
     let ProduceJob {
         acks,
         responses,
@@ -202,7 +245,6 @@ fn respond_after_commit(header: RequestHeader, job: ProduceJob, timeout_ms: i32)
     if waiting.is_empty() {
         return respond(&context, &connection, &header, response);
     }
-    let deadline = Instant::now() + super::metadata_change::timeout_of(timeout_ms);
     Outcome::later(async move {
         let mut response = response;
         // This future first runs after all pipelined requests are appended, so one flush covers them all. Batches that
@@ -286,10 +328,14 @@ struct ProduceJob {
     topics: Vec<ProduceTopic>,
     /// The topic and partition indexes of the next batch.
     next: (usize, usize),
+    /// The number of batches before it.
+    answered: usize,
     responses: Vec<TopicProduceResponse>,
     waiting: Vec<PendingCommit>,
     /// Set if the request has transactional batches.
     verifications: Option<Verifications>,
+    /// Empty unless the request was staged.
+    round: RoundOutcome,
 }
 
 impl ProduceJob {
@@ -328,12 +374,21 @@ impl ProduceJob {
     fn reject_remaining(&mut self, error: ResponseError, message: Option<&str>) {
         for topic in std::mem::take(&mut self.topics).iter().skip(self.next.0) {
             for produced in topic.partitions.iter().skip(self.responses_of(topic).len()) {
-                self.connection.sequence.note_refused(topic, produced, error);
-                let response = rejection_response(produced.index, error, message.map(String::from));
-                self.responses_of(topic).push(response);
+                let response = self.next_placed(topic, produced).unwrap_or_else(|| {
+                    self.connection.sequence.note_refused(topic, produced, error);
+                    rejection_response(produced.index, error, message.map(String::from))
+                });
+                self.answer(topic, response);
             }
-            self.next.0 += 1;
+            self.next = (self.next.0 + 1, 0);
         }
+    }
+
+    /// Adds the response for the next batch.
+    fn answer(&mut self, topic: &ProduceTopic, response: PartitionProduceResponse) {
+        self.responses_of(topic).push(response);
+        self.next.1 += 1;
+        self.answered += 1;
     }
 
     /// The partition responses of the current topic.
@@ -361,6 +416,10 @@ impl ProduceJob {
             .check_topic_by_key(key);
         self.responses_of(topic);
         for produced in &topic.partitions[self.next.1..] {
+            if let Some(response) = self.next_placed(topic, produced) {
+                self.answer(topic, response);
+                continue;
+            }
             let response = match allowed.and_then(|()| require_local(locator.find(key, produced.index), key)) {
                 Ok(partition) => match self.append_in_order(partition, topic, produced, *site) {
                     Ok(response) => response,
@@ -372,8 +431,7 @@ impl ProduceJob {
                 }
             };
             *site = ValidationSite::Connection;
-            self.responses_of(topic).push(response);
-            self.next.1 += 1;
+            self.answer(topic, response);
         }
         None
     }

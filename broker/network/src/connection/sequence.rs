@@ -8,6 +8,8 @@
 mod accepted;
 mod rejected;
 
+use std::sync::Arc;
+
 use kafka_protocol::error::ResponseError;
 use storage::journal::GroupId;
 use storage::record_batch::BatchHeader;
@@ -24,6 +26,8 @@ const MAX_FOLLOWING_BATCHES: u8 = 4;
 pub struct Sequence {
     rejected: RejectedBatches,
     accepted: AcceptedBatches,
+    /// The Produce requests that wait for a round, or behind one that does.
+    pub lane: Arc<node::Lane>,
 }
 
 /// A replicated partition and this node's leader epoch for it.
@@ -48,6 +52,11 @@ impl Sequence {
         // Later batches must not overtake this one, however often it is rejected.
         self.note_refused(topic, produced, error);
         Some(error)
+    }
+
+    /// Whether a batch could inherit the error of an earlier one.
+    pub fn has_rejections(&self) -> bool {
+        !self.rejected.is_empty()
     }
 
     /// Records a batch that was rejected before it reached the partition.

@@ -46,6 +46,7 @@ impl DirThreads {
                 dirs.check_timeouts(poll_ms, &watched.hosted);
                 // Housekeeping does this too, but may itself be waiting for a stalled partition.
                 watched.flusher.requeue_stalled();
+                watched.stage.return_if_stalled();
                 if poll % POLLS_PER_LOCK_SAMPLE == 0 {
                     dirs.detect_stuck_locks(POLLS_PER_LOCK_SAMPLE * poll_ms, &watched.hosted);
                 }

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
+use storage::log::LogError;
+
 use crate::store::context::NodeContext;
 use crate::store::dirs::LogDir;
 use crate::store::partition::Partition;
@@ -33,6 +35,17 @@ impl DiskSpaces {
 
     pub(crate) fn of_partition(&self, partition: &Partition) -> &DiskSpace {
         self.of_dir(partition.dir())
+    }
+
+    /// See [`Node::check_room`](crate::Node::check_room).
+    pub(crate) fn check_room(&self, partition: &Partition) -> Result<(), LogError> {
+        if self.is_full_for(partition) {
+            return Err(partition.disk_full_error());
+        }
+        if partition.peer_disks.is_quorum_full.load(Ordering::Relaxed) {
+            return Err(partition.unavailable_error("the disks of too many other replicas are full"));
+        }
+        Ok(())
     }
 
     /// Whether only the reserve is left, and the partition may not use it. Internal topics may.

@@ -5,11 +5,12 @@ pub(crate) mod dirs;
 mod journal_wait;
 pub(crate) mod metadata_log;
 pub(crate) mod pending_work;
+pub(crate) mod rounds;
 pub(crate) mod tiering;
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::Guard;
@@ -57,6 +58,7 @@ pub struct Node {
     pub(crate) metadata_maintenance: MetadataMaintenance,
     pub(crate) reconciler: Arc<Reconciler>,
     pub(crate) space: Arc<DiskSpaces>,
+    pub(crate) stage: Arc<rounds::Stage>,
     pub(crate) moves: PendingMoves,
     pub(crate) removals: Arc<Removals>,
     pub(crate) segments: Arc<SegmentChanges>,
@@ -286,13 +288,7 @@ impl Node {
 
     /// Fails for a user topic if only reserved space is left on this disk, or on too many replicas' disks to commit.
     pub fn check_room(&self, partition: &Partition) -> Result<(), LogError> {
-        if self.space.is_full_for(partition) {
-            return Err(partition.disk_full_error());
-        }
-        if partition.peer_disks.is_quorum_full.load(Ordering::Relaxed) {
-            return Err(partition.unavailable_error("the disks of too many other replicas are full"));
-        }
-        Ok(())
+        self.space.check_room(partition)
     }
 
     /// Like [`Node::append_awaited`], for the partition's [`Gate`](crate::Gate), which has already validated the batch

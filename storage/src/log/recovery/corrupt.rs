@@ -187,7 +187,7 @@ impl Log {
         self.poison(damage.to_string());
         // Record the corruption first, so that no reader mistakes the lowered end for the real one.
         self.reader.set_damage(damage);
-        *self.reader.end.write() = end;
+        self.reader.end.set([end]);
         self.publish_watermarks(end);
     }
 }

@@ -66,7 +66,7 @@ impl Recovery<'_> {
             let synced = segment.file().sync_data();
             synced.map_err(|error| LogError::io("sync", path(), error))?;
         }
-        *log.reader.end.write() = end;
+        log.reader.end.set([end]);
         tracing::info!(segment = %path().display(), from = from.offset, to = end.offset, "restored records from the write-ahead ring");
         Ok(())
     }

@@ -90,7 +90,7 @@ impl Recovery<'_> {
             cut_bytes = self.truncate(&mut log, end, i + 1, reason)?;
             break;
         }
-        *log.reader.end.write() = end;
+        log.reader.end.set([end]);
         self.replay_ring(ring, &mut log, &mut terms, &mut tail)?;
         Ok(Recovered {
             has_failed_sync,

@@ -4,6 +4,8 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Buf;
+
 use super::memory::{CHUNK_BYTES, Chunk, TailMemory};
 
 const CHUNK: u64 = CHUNK_BYTES as u64;
@@ -21,22 +23,22 @@ impl Chunks {
         (!self.range.is_empty()).then(|| self.range.clone())
     }
 
-    /// Adds `bytes` at `position`, which must be the end of the range if there is one.
-    pub(super) fn append(&mut self, mut bytes: &[u8], position: u64, memory: &Arc<TailMemory>) {
+    /// Adds `parts` at `position`, which must be the end of the range if there is one.
+    pub(super) fn append(&mut self, parts: [&[u8]; 2], position: u64, memory: &Arc<TailMemory>) {
         if self.range.is_empty() {
             self.range = position..position;
         }
         assert_eq!(self.range.end, position, "a tail would have a gap");
-        while !bytes.is_empty() {
+        let (mut left, mut bytes) = (parts[0].len() + parts[1].len(), parts[0].chain(parts[1]));
+        while left > 0 {
             let at = (self.range.end % CHUNK) as usize;
             if at == 0 || self.chunks.is_empty() {
                 self.chunks.push_back(Arc::new(Chunk::new(memory)));
             }
-            let (piece, rest) = bytes.split_at(bytes.len().min(CHUNK_BYTES - at));
-            let last = self.chunks.back_mut().expect("a chunk was added");
-            Arc::make_mut(last)[at..at + piece.len()].copy_from_slice(piece);
-            self.range.end += piece.len() as u64;
-            bytes = rest;
+            let (last, len) = (self.chunks.back_mut().expect("a chunk was added"), left.min(CHUNK_BYTES - at));
+            bytes.copy_to_slice(&mut Arc::make_mut(last)[at..at + len]);
+            self.range.end += len as u64;
+            left -= len;
         }
     }
 

@@ -53,10 +53,7 @@ impl SegmentFile {
 
     /// Appends to the tail. `position` is the end of the file.
     pub(in crate::log) fn append_to_tail(&self, parts: [&[u8]; 2], position: u64, memory: &Arc<TailMemory>) {
-        self.change_tail(|tail| {
-            tail.append(parts[0], position, memory);
-            tail.append(parts[1], position + parts[0].len() as u64, memory);
-        });
+        self.change_tail(|tail| tail.append(parts, position, memory));
     }
 
     /// Moves the tail's bytes below `end` to the stored file. After an error the tail still has them.

@@ -95,7 +95,7 @@ impl LogReader {
         let position = segment.read_positions.position_of(from)?;
         let len = limit.position.checked_sub(position).filter(|len| *len <= max_bytes)?;
         let is_committed = limit.offset <= self.committed() && limit.position <= segment.size();
-        if position < segment.file().buffered_from() || !is_committed || self.corruption.load().is_some() {
+        if position < segment.file().buffered_from() || !is_committed || self.damage().is_some() {
             return None;
         }
         segment.read_positions.insert(limit.offset, limit.position);

@@ -192,6 +192,9 @@ impl Fetch {
         if request.fetch_offset < start {
             return partition_error(index, ResponseError::OffsetOutOfRange);
         }
+        if request.fetch_offset == limit.offset {
+            return data;
+        }
         let (max, is_first) = (budget.bytes.min(request.max_bytes.max(0) as u64), budget.is_first);
         let is_remote = request.fetch_offset < partition.first_local_read();
         if is_remote && (budget.download_bytes == 0 || (max == 0 && !is_first)) {

@@ -97,11 +97,12 @@ impl<S: Service> Connection<S> {
 
     /// Whether this frame must wait for an earlier request. Only produces may overtake a produce, so that later
     /// requests see its effect, as in Kafka, which handles one request per connection at a time. Nothing overtakes a
-    /// deferred large request, which has not even been decoded yet.
+    /// deferred large request, which has not even been decoded yet, or batches that a round has declined.
     fn awaits_earlier_request(&self, frame: &Bytes) -> bool {
         let is_later = |pending: &PendingResponse| matches!(pending.outcome, Outcome::Later(_));
         let last = self.pending.back();
         last.is_some_and(|last| last.is_barrier && is_later(last))
+            || self.info.sequence.lane.is_held()
             || !is_produce(frame)
                 && self
                     .pending

@@ -43,6 +43,10 @@ impl Rejections {
 }
 
 impl RejectedBatches {
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries().as_ref().is_none_or(|it| it.by_partition.is_empty())
+    }
+
     /// The error for a batch that follows a rejected one, if `leaves_gap(producer_id)` confirms the gap.
     pub(super) fn inherited_error(
         &self,

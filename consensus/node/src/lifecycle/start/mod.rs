@@ -38,6 +38,7 @@ use crate::store::deferred_removal::Removals;
 use crate::store::dirs::{Dirs, SecondaryDirs};
 use crate::store::flush::{Flusher, Urgency};
 use crate::store::partition::HostedPartitions;
+use crate::node::rounds::Stage;
 use crate::store::ring::leftovers::{self, RingDataLoss};
 use crate::store::tasks::TaskPool;
 pub use metadata::RecoverMetadata;
@@ -237,6 +238,8 @@ impl OpenNode {
         let retention_ms = self.retention_interval_ms.max(0) as u64;
         let segments = Arc::new(SegmentChanges::new(context.clone(), retention_ms));
         let space = Arc::new(DiskSpaces::new(&context, self.reserve_bytes));
+        let stage = Arc::new(Stage::new(context.clone(), hosted.clone(), space.clone()));
+        flusher.set_round_source(stage.clone());
         let idle = Arc::new(IdleCleanup::new(context.clone(), hosted.clone()));
         let reconciler = Reconciler {
             context: context.clone(),
@@ -288,6 +291,7 @@ impl OpenNode {
             flusher,
             metadata,
             space,
+            stage,
             removals,
         })
     }

@@ -18,6 +18,12 @@ use crate::store::context::NodeContext;
 use crate::store::dirs::LogDir;
 use crate::store::partition::{HostedPartitions, Partition};
 
+/// Has batches that are appended at the start of each pass.
+pub(crate) trait RoundSource: Send + Sync {
+    /// Appends them, and returns their partitions.
+    fn append_round(&self) -> Arc<[Arc<Partition>]>;
+}
+
 /// Makes the partitions' writes durable.
 pub struct Flusher {
     pub(crate) context: Arc<NodeContext>,
@@ -32,6 +38,8 @@ pub struct Flusher {
     pub(super) syncfs: Arc<FilesystemSync>,
     /// See [`Flusher::limit_checkpoints`].
     pub(super) checkpoint_deadline_ms: OnceLock<u64>,
+    /// Set only in the first directory's flusher.
+    round_source: OnceLock<Arc<dyn RoundSource>>,
     cached: CachedWrites,
     marks: PendingRecoveryPoints,
     stalled: StalledPartitions,
@@ -55,6 +63,7 @@ impl Flusher {
             sync_pool: OnceLock::new(),
             syncfs: Arc::default(),
             checkpoint_deadline_ms: OnceLock::new(),
+            round_source: OnceLock::new(),
             cached: CachedWrites::new(max_cached_bytes),
             marks: PendingRecoveryPoints::default(),
             stalled: StalledPartitions::default(),
@@ -81,6 +90,34 @@ impl Flusher {
             partition.request_segment_sync();
         }
         self.push(partition, Urgency::Now);
+    }
+
+    pub(crate) fn set_round_source(&self, source: Arc<dyn RoundSource>) {
+        _ = self.round_source.set(source);
+    }
+
+    /// Call after staging a request. The first one for a round requests its pass.
+    pub(crate) fn on_staged(&self, is_first: bool) {
+        if is_first {
+            self.queue.request_pass();
+        }
+        self.queue.count_awaited_write();
+    }
+
+    /// Appends the staged batches, and begins a pass over their partitions and these.
+    fn begin_pass(&self, mut partitions: Vec<Arc<Partition>>, checkpoint: bool) -> FlushPass {
+        // A checkpoint is only for the partitions that were chosen for it.
+        let source = self.round_source.get().filter(|_| !checkpoint);
+        for partition in source.map(|it| it.append_round()).unwrap_or_default().iter() {
+            if partition.dir().index != self.dir.index {
+                self.push(partition, Urgency::Now);
+            } else if !partition.queued.swap(true, Ordering::SeqCst) {
+                partitions.push(partition.clone());
+            } else {
+                self.queue.expedite();
+            }
+        }
+        FlushPass::begin(partitions, self, checkpoint)
     }
 
     /// Starts a pass for all queued partitions without lingering.
@@ -119,7 +156,7 @@ impl Flusher {
         self.push_all(self.cached.take_due(now_ms));
         if PendingRecoveryPoints::is_sync_due(&self.context, now_ms) {
             self.context.journal.expedite();
-            self.queue.request_journal_sync();
+            self.queue.request_pass();
         }
         self.requeue_stalled();
         for flusher in self.all_flushers() {
@@ -195,12 +232,13 @@ impl Flusher {
 
     /// Runs a pass over `partitions`. Returns whether there was anything to sync.
     pub(super) fn flush(&self, partitions: Vec<Arc<Partition>>, checkpoint: bool) -> bool {
-        let mut pass = FlushPass::begin(partitions, self, checkpoint);
+        let mut pass = self.begin_pass(partitions, checkpoint);
         let has_work = pass.has_work();
         let begun = Instant::now();
         self.sync(&mut pass);
         if has_work {
-            self.queue.record_sync((!pass.syncs_files()).then(|| begun.elapsed()));
+            let ring_write = (!pass.syncs_files()).then(|| begun.elapsed());
+            self.queue.record_sync(ring_write, pass.partitions_in_ring());
         }
         self.end(pass);
         has_work
@@ -216,7 +254,7 @@ impl Flusher {
     pub fn begin(&self) -> Option<FlushPass> {
         self.queue
             .take()
-            .map(|partitions| FlushPass::begin(partitions, self, false))
+            .map(|partitions| self.begin_pass(partitions, false))
     }
 
     /// The second phase of a pass: syncs the files.

@@ -17,6 +17,7 @@ pub use flusher::Flusher;
 pub use pass::{FlushCounters, FlushPass};
 pub use wakeups::WakeRelay;
 
+pub(crate) use flusher::RoundSource;
 pub(crate) use pass::{PendingFlush, abort_on_panic};
 pub(crate) use queue::{FlushQueue, Urgency};
 pub(crate) use wakeups::with_deferred_wakeups;

@@ -141,6 +141,10 @@ impl FlushPass {
         self.ring_write.is_some() || self.syncs_files()
     }
 
+    pub(super) fn partitions_in_ring(&self) -> usize {
+        self.ring_write.as_ref().map_or(0, RingWrite::partitions)
+    }
+
     pub(super) fn syncs_files(&self) -> bool {
         self.flushes.iter().any(|it| it.flush.is_some())
     }

@@ -26,6 +26,11 @@ const LINGER: Duration = Duration::from_millis(4);
 const SLOW_PASS_THRESHOLD: Duration = Duration::from_millis(1);
 const SLOW_PASS_RING_WRITES: u32 = 8;
 
+/// A pass costs CPU time for each of its partitions, here and in each consumer that it wakes. So after a ring write for many partitions,
+/// the next pass begins only this long after it for each, up to [`MAX_PACE`].
+const PACE_PER_PARTITION: Duration = Duration::from_micros(25);
+const MAX_PACE: Duration = Duration::from_millis(1);
+
 /// A pass shorter than this counts as fast.
 const FAST_PASS_THRESHOLD: Duration = Duration::from_micros(200);
 
@@ -161,18 +166,20 @@ impl FlushQueue {
     }
 
     /// Call after a pass has synced and before it acknowledges anything. `ring_write` is its sync time, if it wrote
-    /// only the ring.
-    pub(crate) fn record_sync(&self, ring_write: Option<Duration>) {
+    /// only the ring, for so many `partitions`.
+    pub(crate) fn record_sync(&self, ring_write: Option<Duration>, partitions: usize) {
         let (mut state, now) = (self.state.lock(), Instant::now());
+        let pace = (MAX_PACE * storage::knob("MAXPACE", 100) as u32 / 100).min(PACE_PER_PARTITION * partitions as u32 * storage::knob("PACE", 100) as u32 / 100);
+        state.paced_until = ring_write.and_then(|took| pace.checked_sub(took)).map(|rest| now + rest);
         state.delay.arrived = self.arrived.load(Ordering::SeqCst);
         state.delay.record_sync(ring_write, now);
         self.expected.store(state.delay.expected_writes(), Ordering::SeqCst);
     }
 
-    /// Requests a pass to sync the journal, even if no partition is queued.
-    pub(crate) fn request_journal_sync(&self) {
+    /// Requests a pass even if no partition is queued: for the journal, or for staged batches.
+    pub(crate) fn request_pass(&self) {
         let mut state = self.state.lock();
-        state.journal = true;
+        state.is_requested = true;
         let wakes = state.mark_awaited();
         self.publish_and_unlock(state, wakes);
     }
@@ -276,8 +283,10 @@ enum NextStep<T> {
 /// The scheduling state of the queue and its threads. Time is passed in as an argument.
 struct State<T> {
     queued: Vec<T>,
-    /// The journal needs a sync, regardless of partitions.
-    journal: bool,
+    /// A pass is needed, regardless of partitions.
+    is_requested: bool,
+    /// The next pass begins no earlier: see [`PACE_PER_PARTITION`].
+    paced_until: Option<Instant>,
     /// A client is waiting for a queued write.
     is_awaited: bool,
     /// The linger deadline of the queued writes.
@@ -321,7 +330,7 @@ impl<T> State<T> {
     /// the running pass becomes slow.
     fn mark_awaited(&mut self) -> bool {
         self.is_awaited = true;
-        let is_attended = match (self.next_check, self.slow_pass_deadline()) {
+        let is_attended = match (self.next_check, self.slow_pass_deadline().max(self.paced_until)) {
             (Some(next_check), Some(ends)) => next_check <= ends,
             _ => false,
         };
@@ -343,7 +352,8 @@ impl<T> State<T> {
     fn next_step(&mut self, now: Instant) -> NextStep<T> {
         self.is_woken = false;
         let is_due = self.is_awaited || self.stopped || self.due.is_some_and(|due| due <= now);
-        let not_before = self.slow_pass_deadline().filter(|&ends| now < ends);
+        let paced_until = self.paced_until.filter(|&until| now < until && !self.stopped);
+        let not_before = self.slow_pass_deadline().filter(|&ends| now < ends).max(paced_until);
         let not_before = not_before.or_else(|| self.delay.deadline(now).filter(|_| is_due));
         if is_due
             && not_before.is_none()
@@ -351,7 +361,8 @@ impl<T> State<T> {
         {
             return NextStep::Pass(partitions);
         }
-        if self.is_empty() {
+        // Sleeping through the pace saves the wake-up by the next write.
+        if self.is_empty() && (paced_until.is_none() || !self.running.is_empty()) {
             return if self.stopped { NextStep::Exit } else { NextStep::Sleep };
         }
         let until = not_before.or(self.due).unwrap_or(now);
@@ -371,7 +382,7 @@ impl<T> State<T> {
     /// Whether the waiting request should run the pass on its own thread.
     fn can_flush_inline(&self, now: Instant) -> bool {
         let is_quiet = self.running.is_empty() && self.ended.is_none_or(|ended| ended + MIN_IDLE_TIME <= now);
-        let is_alone = self.queued.len() == 1 && !self.is_awaited && !self.journal;
+        let is_alone = self.queued.len() == 1 && !self.is_awaited && !self.is_requested;
         is_quiet && is_alone && self.are_passes_fast() && !self.stopped
     }
 
@@ -413,14 +424,14 @@ impl<T> State<T> {
     }
 
     fn is_empty(&self) -> bool {
-        self.queued.is_empty() && !self.journal
+        self.queued.is_empty() && !self.is_requested
     }
 
     fn drain(&mut self) -> Option<Vec<T>> {
         if self.is_empty() {
             return None;
         }
-        self.journal = false;
+        self.is_requested = false;
         self.is_awaited = false;
         self.due = None;
         Some(std::mem::take(&mut self.queued))
@@ -431,7 +442,8 @@ impl<T> Default for State<T> {
     fn default() -> Self {
         State {
             queued: Vec::new(),
-            journal: false,
+            is_requested: false,
+            paced_until: None,
             is_awaited: false,
             due: None,
             running: Vec::new(),

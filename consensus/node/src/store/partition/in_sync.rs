@@ -121,6 +121,12 @@ impl Partition {
         self.replication.in_sync.count.load(Ordering::Relaxed).min(counted) == self.min_replicas().min(counted)
     }
 
+    /// Whether every committed batch is on `min.insync.replicas` replicas. Takes no lock.
+    pub(crate) fn commit_meets_min_isr(&self) -> bool {
+        let quorum = || self.replication.in_sync.quorum.load(Ordering::Relaxed).max(1);
+        !self.may_be_replicated() || (self.uncounted_nodes().is_empty() && self.min_replicas() <= quorum())
+    }
+
     /// Whether a committed batch is on `min.insync.replicas` replicas.
     pub(super) fn meets_min_isr(&self, end: BatchEnd) -> bool {
         if !self.may_be_replicated() {

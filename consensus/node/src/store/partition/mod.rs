@@ -19,6 +19,7 @@ mod read_index;
 mod recovered_transactions;
 pub(crate) mod remote_recovery;
 mod replication;
+mod round;
 mod serving_state;
 mod stall;
 mod table_transactions;
@@ -56,6 +57,7 @@ pub use waiters::Committed;
 pub(crate) use append::marker_batch;
 pub(crate) use hosted::HostedPartitions;
 pub(crate) use replication::ReplicaGuard;
+pub(crate) use waiters::CommitListener;
 
 /// A hook that intercepts every append to a partition.
 pub trait Gate: Send + Sync {

@@ -7,7 +7,8 @@ use consensus::{BatchEnd, CommitStatus};
 use storage::log::Replacement;
 use tokio::sync::{Notify, oneshot};
 
-use super::{Committed, NOT_NEWLY_CREATED, Partition, Waiters};
+use super::waiters::Recipient;
+use super::{CommitListener, Committed, NOT_NEWLY_CREATED, Partition, Waiters};
 use crate::store::subscribers::Follower;
 
 impl Partition {
@@ -21,14 +22,24 @@ impl Partition {
 
     /// Resolves when the outcome of a batch is known.
     pub fn committed(&self, end: BatchEnd) -> oneshot::Receiver<Committed> {
-        let receiver = self.add_waiter(|waiters| waiters.wait_for_commit(end));
+        let (sender, receiver) = oneshot::channel();
+        self.wait_for_commit(end, Recipient::Channel(sender));
+        receiver
+    }
+
+    /// Like [`Partition::committed`], but tells `listener`.
+    pub(crate) fn listen_for_commit(&self, end: BatchEnd, listener: Arc<dyn CommitListener>, number: usize) {
+        self.wait_for_commit(end, Recipient::Listener(listener, number));
+    }
+
+    fn wait_for_commit(&self, end: BatchEnd, recipient: Recipient) {
+        self.add_waiter(|waiters| waiters.wait_for_commit(end, recipient));
         // The watermark may have moved between the append and now, or the partition failed.
         if self.is_known_failed() {
             self.update_waiters(Waiters::fail);
         } else if self.commit_status(end) != CommitStatus::Open {
             self.update_waiters(|waiters| waiters.complete_up_to(end.offset, |end| self.commit_status(end)));
         }
-        receiver
     }
 
     /// Resolves when the partition accepts appends; fails if it never will.

@@ -33,15 +33,34 @@ pub(crate) struct Waiters {
 
 struct CommitWaiter {
     end: BatchEnd,
-    sender: oneshot::Sender<Committed>,
+    recipient: Recipient,
+}
+
+/// Is told the outcomes of several batches, each under its own number. It must not use the partition's waiters.
+pub(crate) trait CommitListener: Send + Sync {
+    fn decided(&self, number: usize, outcome: Committed);
+}
+
+/// Who waits for a batch.
+pub(super) enum Recipient {
+    Channel(oneshot::Sender<Committed>),
+    Listener(Arc<dyn CommitListener>, usize),
+}
+
+impl CommitWaiter {
+    fn notify(self, outcome: Committed) {
+        match self.recipient {
+            // The receiver is gone if the producer has disconnected.
+            Recipient::Channel(sender) => _ = sender.send(outcome),
+            Recipient::Listener(listener, number) => listener.decided(number, outcome),
+        }
+    }
 }
 
 impl Waiters {
-    /// Returns a receiver for the outcome of the batch that ends at `end`.
-    pub(crate) fn wait_for_commit(&mut self, end: BatchEnd) -> oneshot::Receiver<Committed> {
-        let (sender, receiver) = oneshot::channel();
-        self.produces.push(CommitWaiter { end, sender });
-        receiver
+    /// Tells `recipient` the outcome of the batch that ends at `end`.
+    pub(super) fn wait_for_commit(&mut self, end: BatchEnd, recipient: Recipient) {
+        self.produces.push(CommitWaiter { end, recipient });
     }
 
     /// Returns a receiver that resolves when the partition accepts appends, and closes if it never will.
@@ -89,8 +108,7 @@ impl Waiters {
                 CommitStatus::Overwritten => Committed::Overwritten,
                 CommitStatus::Committed | CommitStatus::Open => Committed::Yes,
             };
-            // The receiver is gone if the producer has disconnected.
-            let _ = waiter.sender.send(committed);
+            waiter.notify(committed);
         }
         self.wake_fetches();
     }
@@ -98,7 +116,7 @@ impl Waiters {
     /// Fails all waiters, because the partition is out of service.
     pub(crate) fn fail(&mut self) {
         for waiter in self.produces.drain() {
-            let _ = waiter.sender.send(Committed::Never);
+            waiter.notify(Committed::Never);
         }
         self.writable.clear();
         self.flushes.clear();
@@ -108,7 +126,7 @@ impl Waiters {
     /// Completes all waiters with an unknown outcome, because the next leader decides whether their batches commit.
     pub(crate) fn complete_unknown(&mut self) {
         for waiter in self.produces.drain() {
-            let _ = waiter.sender.send(Committed::Unknown);
+            waiter.notify(Committed::Unknown);
         }
         self.flushes.clear();
         self.wake_fetches();

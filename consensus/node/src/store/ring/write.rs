@@ -53,6 +53,10 @@ impl RingWrite {
         })
     }
 
+    pub(crate) fn partitions(&self) -> usize {
+        self.entries.len()
+    }
+
     /// The partitions that must come first in the next pass.
     pub(crate) fn take_postponed(&mut self) -> Vec<Arc<Partition>> {
         std::mem::take(&mut self.postponed)
