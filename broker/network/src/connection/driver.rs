@@ -433,7 +433,7 @@ impl<S: Service> Connection<S> {
 
     /// Moves completed responses to the output, in request order.
     fn collect_responses(&mut self, cx: &mut Context<'_>) -> bool {
-        let mut now = None;
+        let (mut now, was_held) = (None, self.info.sequence.lane.is_held());
         while let Some(front) = self.pending.front_mut() {
             if let Outcome::Large(_) = front.outcome {
                 // A deferred outcome resolved to a large response.
@@ -483,21 +483,26 @@ impl<S: Service> Connection<S> {
             requests.answered(front.api, failed, now.duration_since(front.received_at));
         }
         let released = self.release_completed_produces(cx);
-        now.is_some() || released
+        // A request frees the lane when it is appended, which is before it completes.
+        now.is_some() || released || (was_held && !self.info.sequence.lane.is_held())
     }
 
     /// Releases the memory of completed produces that are queued behind a long poll, whose duration the client
     /// controls. Returns whether any completed.
+    ///
+    /// Also polls those in a held lane, which would otherwise each be appended only after the previous one is committed.
     fn release_completed_produces(&mut self, cx: &mut Context<'_>) -> bool {
         let mut released = false;
         let mut pending = self.pending.iter_mut();
-        if pending.next().is_none_or(|front| front.is_produce) {
+        let is_held = self.info.sequence.lane.is_held();
+        if pending.next().is_none_or(|front| front.is_produce && !is_held) {
             return released;
         }
         for produce in pending.filter(|pending| pending.is_produce && pending.charge.is_some()) {
             if let Outcome::Later(future) = &mut produce.outcome
                 && let Poll::Ready(outcome) = future.as_mut().poll(cx)
             {
+                self.refused |= matches!(outcome, Outcome::Close(_));
                 produce.outcome = outcome;
                 produce.charge = None;
                 produce.response_bytes = ready_response_bytes(&produce.outcome);
