@@ -34,8 +34,9 @@ impl Partition {
 
     fn wait_for_commit(&self, end: BatchEnd, recipient: Recipient) {
         self.add_waiter(|waiters| waiters.wait_for_commit(end, recipient));
-        // The watermark may have moved between the append and now, or the partition failed.
-        if self.is_known_failed() {
+        // The watermark may have moved between the append and now, or the partition failed. A leader has not, and checking that takes no
+        // lock, which a round must not wait for.
+        if self.leader_epoch().is_none() && self.is_known_failed() {
             self.update_waiters(Waiters::fail);
         } else if self.commit_status(end) != CommitStatus::Open {
             self.update_waiters(|waiters| waiters.complete_up_to(end.offset, |end| self.commit_status(end)));
