@@ -37,6 +37,9 @@ use request::Request;
 
 /// How long a round waits for locks, in all.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(20);
+/// While this much is staged, further requests are appended directly. No other budget covers the requests of closed connections.
+const MAX_STAGED_REQUESTS: usize = 16_384;
+const MAX_STAGED_BYTES: usize = 64 << 20;
 
 /// The staged requests of a node.
 pub(crate) struct Stage {
@@ -51,8 +54,16 @@ pub(crate) struct Stage {
 #[derive(Default)]
 struct Waiting {
     requests: Vec<Arc<Request>>,
+    /// The size of the batches that were staged since the last round.
+    bytes: usize,
     /// The calls of [`Stage::return_if_stalled`] that found requests, since the last round.
     checks: u32,
+}
+
+impl Waiting {
+    fn has_room(&self) -> bool {
+        self.checks < STALLED_CHECKS && self.requests.len() < MAX_STAGED_REQUESTS && self.bytes < MAX_STAGED_BYTES
+    }
 }
 
 /// After this many checks without a round, the flusher counts as stalled.
@@ -84,14 +95,18 @@ impl Node {
     /// Queues the batches of a request for the next round. There must be at least one, none transactional, and the lane must have
     /// [allowed it](Lane::begin_request).
     pub fn stage(&self, lane: &Arc<Lane>, batches: Vec<StagedBatch>) -> Staged {
+        let bytes: usize = batches.iter().map(|it| it.batch.bytes.len()).sum();
         let (ticket, request) = (lane.issue(), Arc::new(Request::new(lane.clone(), batches)));
         let mut waiting = self.stage.waiting.lock();
-        let (is_stalled, is_first) = (waiting.checks >= STALLED_CHECKS, waiting.requests.is_empty());
-        waiting.requests.extend((!is_stalled).then(|| request.clone()));
+        let (has_room, is_first) = (waiting.has_room(), waiting.requests.is_empty());
+        if has_room {
+            waiting.requests.push(request.clone());
+            waiting.bytes += bytes;
+        }
         drop(waiting);
-        match is_stalled {
-            true => request.interrupt(),
-            false => self.flusher.on_staged(is_first),
+        match has_room {
+            true => self.flusher.on_staged(is_first),
+            false => request.interrupt(),
         }
         Staged { request, ticket }
     }
