@@ -342,6 +342,7 @@ impl Fetch {
             let is_current = |epoch| claimed.iter().all(|it| *it < 0 || *it == epoch);
             let is_caught_up = from == reader.committed()
                 && partition.leader_epoch().is_some_and(is_current)
+                && !partition.dir().is_blocked()
                 && reader.check_damage(from).is_ok();
             caught_up += usize::from(is_caught_up);
             !is_caught_up
