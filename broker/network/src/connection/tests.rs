@@ -19,6 +19,7 @@ use super::{Limits, Outcome, Request, Service};
 use crate::server::{ConnectionQuotas, Server, Workers};
 
 mod files;
+mod lane;
 mod large;
 mod limits;
 mod memory;
@@ -34,8 +35,10 @@ struct MockService {
     called: AtomicUsize,
     pressure_signals: AtomicUsize,
     draining: Notify,
-    /// Each permit completes one `L`, `W` or `H` request.
+    /// Each permit completes one `L`, `W`, `H`, `R` or `T` request.
     gate: Arc<Semaphore>,
+    /// Each permit ends the round of one `R` request.
+    rounds: Arc<Semaphore>,
     /// The current and peak number of `H` responses being built.
     building: Arc<(AtomicUsize, AtomicUsize)>,
     file: Mutex<Option<Arc<TestFile>>>,
@@ -57,6 +60,28 @@ impl Service for MockService {
             Some(b'L') => {
                 let gate = self.gate.clone();
                 Outcome::later(async move {
+                    gate.acquire().await.unwrap().forget();
+                    Response::from_parts(&header, vec![echo]).into()
+                })
+            }
+            // Like `L`, but first waits for a round.
+            Some(b'R') => {
+                let ticket = request.connection.sequence.lane.issue();
+                let (rounds, gate) = (self.rounds.clone(), self.gate.clone());
+                Outcome::later(async move {
+                    rounds.acquire().await.unwrap().forget();
+                    drop(ticket);
+                    gate.acquire().await.unwrap().forget();
+                    Response::from_parts(&header, vec![echo]).into()
+                })
+            }
+            // Like `L`, but first waits for its turn in the lane.
+            Some(b'T') => {
+                let (ticket, gate) = (request.connection.sequence.lane.defer_if_busy(), self.gate.clone());
+                Outcome::later(async move {
+                    if let Some(ticket) = ticket {
+                        ticket.turn().await;
+                    }
                     gate.acquire().await.unwrap().forget();
                     Response::from_parts(&header, vec![echo]).into()
                 })
@@ -129,6 +154,7 @@ async fn start(limits: Limits, quotas: ConnectionQuotas) -> Fixture {
         pressure_signals: AtomicUsize::new(0),
         draining: Notify::new(),
         gate: Arc::new(Semaphore::new(0)),
+        rounds: Arc::new(Semaphore::new(0)),
         building: Arc::default(),
         file: Mutex::new(None),
     });

@@ -59,7 +59,8 @@ impl Lane {
         })
     }
 
-    pub(super) fn issue(self: &Arc<Self>) -> Ticket {
+    /// Takes the next place in the lane, as [`Node::stage`](crate::Node::stage) does.
+    pub fn issue(self: &Arc<Self>) -> Ticket {
         let (lane, number) = (self.clone(), self.issued.load(Relaxed));
         self.issued.store(number + 1, Relaxed);
         Ticket { lane, number }
