@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use proptest::prelude::*;
 
 use super::{
-    FAST_PASS_THRESHOLD, FAST_PASSES_BEFORE_INLINE, LINGER, MIN_IDLE_TIME, NextStep, SLOW_PASS_THRESHOLD, State,
-    Urgency,
+    FAST_PASS_THRESHOLD, FAST_PASSES_BEFORE_INLINE, FlushQueue, LINGER, MAX_PACE, MIN_IDLE_TIME, NextStep,
+    PACE_PER_PARTITION, SLOW_PASS_THRESHOLD, State, Urgency,
 };
 
 const MICROSECOND: Duration = Duration::from_micros(1);
@@ -173,6 +173,58 @@ fn stopped_queue_is_drained_before_threads_exit() {
     assert_eq!(state.next_step(now), NextStep::Exit);
 }
 
+#[test]
+fn pace_grows_with_the_partitions_of_a_ring_write_and_includes_its_time() {
+    let queue = FlushQueue::default();
+    for (ring_write, partitions, rest) in [
+        (Some(PACE_PER_PARTITION), 5, Some(4 * PACE_PER_PARTITION)),
+        (Some(2 * PACE_PER_PARTITION), 1, None),
+        (Some(MICROSECOND), 2_000, Some(MAX_PACE - MICROSECOND)),
+        (None, 2_000, None),
+    ] {
+        let before = Instant::now();
+        queue.record_sync(ring_write, partitions);
+        let bounds = rest.map(|rest| before + rest)..=rest.map(|rest| Instant::now() + rest);
+        assert!(
+            bounds.contains(&queue.state.lock().paced_until),
+            "{ring_write:?} for {partitions}"
+        );
+    }
+}
+
+#[test]
+fn requested_pass_waits_for_the_pace_and_needs_no_wakeup() {
+    let now = Instant::now();
+    let until = now + MAX_PACE;
+    let paced = || {
+        let mut state = State::<u32> {
+            paced_until: Some(until),
+            ..State::default()
+        };
+        assert_eq!(state.next_step(now), NextStep::SleepUntil(until));
+        assert_eq!(state.next_step(now), NextStep::Sleep, "one timer is enough");
+        state
+    };
+    let mut state = paced();
+    state.is_requested = true;
+    assert!(!state.mark_awaited() && !state.push(1, Urgency::Now, now));
+    assert_eq!(state.next_step(until - MICROSECOND), NextStep::Sleep);
+    state.next_check = None;
+    assert_eq!(state.next_step(until), NextStep::Pass(vec![1]));
+
+    let mut state = paced();
+    state.next_check = None;
+    assert_eq!(state.next_step(until), NextStep::Sleep);
+    state.is_requested = true;
+    assert!(state.mark_awaited(), "the pace is over");
+    assert_eq!(state.next_step(until), NextStep::Pass(vec![]));
+
+    let mut state = paced();
+    state.push(1, Urgency::Later, now);
+    state.stopped = true;
+    assert_eq!(state.next_step(now), NextStep::Pass(vec![1]));
+}
+
 /// What a thread of the flusher is doing.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Thread {
@@ -198,6 +250,8 @@ struct Model {
     /// Whether the next pass to end requeues a partition.
     requeues: bool,
     uses_ring: bool,
+    /// The pause after each pass of a flusher thread.
+    pace: Duration,
 }
 
 impl Model {
@@ -225,10 +279,8 @@ impl Model {
     fn check_delays(&mut self, queued: Vec<Instant>) {
         for pushed in queued {
             let waited = self.now - pushed;
-            assert!(
-                waited <= LINGER + PAUSE + self.pass_time * (1 + u32::from(self.uses_ring)) + 2 * SLOW_PASS_THRESHOLD,
-                "queued for {waited:?}"
-            );
+            let passes = self.pass_time * (1 + u32::from(self.uses_ring)) + 2 * SLOW_PASS_THRESHOLD;
+            assert!(waited <= LINGER + PAUSE + passes + self.pace, "queued for {waited:?}");
         }
         if let Some(since) = self.awaited.take() {
             let waited = self.now - since;
@@ -238,7 +290,7 @@ impl Model {
                 false if self.were_both_busy => self.pass_time + SLOW_PASS_THRESHOLD,
                 false => SLOW_PASS_THRESHOLD,
             };
-            assert!(waited <= limit + MICROSECOND, "awaited for {waited:?}");
+            assert!(waited <= limit + self.pace + MICROSECOND, "awaited for {waited:?}");
         }
     }
 
@@ -286,6 +338,7 @@ impl Model {
                     self.state
                         .delay
                         .record_sync(self.uses_ring.then_some(self.pass_time), self.now);
+                    self.state.paced_until = (!self.pace.is_zero()).then(|| self.now + self.pace);
                     self.requeue();
                     self.state.end_pass(until - self.pass_time, true, self.now);
                     self.threads[number] = Thread::Runnable;
@@ -319,6 +372,7 @@ proptest! {
     fn random_schedules_flush_every_queued_write(
         slow in prop_oneof![0u64..100, 100u64..4_000],
         uses_ring: bool,
+        is_paced: bool,
         events in prop::collection::vec((0..PAUSE.as_micros() as u64, 0usize..4, 0usize..2), 1..200),
     ) {
         let now = Instant::now();
@@ -332,6 +386,10 @@ proptest! {
             were_both_busy: false,
             requeues: false,
             uses_ring,
+            pace: match uses_ring && is_paced {
+                true => MAX_PACE.saturating_sub(Duration::from_micros(slow)),
+                false => Duration::ZERO,
+            },
         };
         let mut will_hurry = false;
         for (pause, kind, first) in events {
@@ -363,7 +421,7 @@ proptest! {
         if will_hurry && model.inline_until.is_none() {
             model.expedite(0);
         }
-        model.run(LINGER + 2 * model.pass_time + 3 * SLOW_PASS_THRESHOLD);
+        model.run(LINGER + 2 * model.pass_time + model.pace + 3 * SLOW_PASS_THRESHOLD);
         prop_assert!(model.state.is_empty());
     }
 }
