@@ -101,3 +101,6 @@ impl ProduceJob {
         Some(response)
     }
 }
+
+#[cfg(test)]
+mod tests;
