@@ -1,6 +1,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -12,9 +13,13 @@ use node::traffic::Counter;
 use storage::compression::Codec;
 use storage::disk::simulated::Fault;
 use storage::record_batch::{Admitted, BatchBuilder, BatchHeader, Marker, ProducedBatch};
+use tokio::time::timeout;
 use uuid::Uuid;
 
 use crate::api::test_node::{TestNode, batch, name};
+
+/// A generous bound for a response that does not wait, for busy machines.
+const PROMPTLY: Duration = Duration::from_secs(60);
 
 /// A partition and the offset from which it is fetched.
 type PartitionRequest<'a> = (&'a str, i32, i64);
@@ -137,6 +142,54 @@ async fn new_data_ends_the_wait_despite_unknown_partition() {
     let (response, ()) = tokio::join!(waiting, produce);
     assert_eq!(errors(&response), [0, 3], "missing partitions come last");
     assert!(began.elapsed() < Duration::from_secs(10));
+}
+
+#[tokio::test]
+async fn caught_up_fetch_waits_without_reading_and_until_it_has_min_bytes() {
+    let node = node().await;
+    let size = batch(b"v").bytes.len();
+    let request = fetch(&[("a", 1, 0), ("a", 0, 1)]).with_min_bytes(2 * size as i32);
+    let request = request.with_max_wait_ms(600_000);
+    let mut waiting = std::pin::pin!(node.call(12, &request));
+    assert!(waiting.as_mut().now_or_never().is_none());
+    assert_eq!(
+        node.context.node.traffic().sums().0.get(Counter::Fetches),
+        0,
+        "it has not read"
+    );
+    append(&node).await;
+    assert!(waiting.as_mut().now_or_never().is_none());
+    let (response, ()) = tokio::join!(timeout(PROMPTLY, waiting), append(&node));
+    let response = response.expect("the fetch is woken");
+    let sizes = partitions(&response)
+        .into_iter()
+        .map(|(_, data)| data.records.as_ref().unwrap().len());
+    assert_eq!(sizes.collect::<Vec<_>>(), [0, 2 * size]);
+}
+
+#[tokio::test]
+async fn caught_up_fetch_reports_errors_at_once_and_offsets_after_its_wait() {
+    let node = node().await;
+    let epoch = node
+        .context
+        .node
+        .topics()
+        .partition("a", 0)
+        .unwrap()
+        .leader_epoch()
+        .unwrap();
+    for (current, last_fetched, max_wait_ms, error, high_watermark) in [
+        (epoch, epoch, 1, 0, 1),
+        (epoch + 1, epoch, 600_000, 75, -1),
+        (epoch, epoch + 1, 600_000, 1, -1),
+    ] {
+        let mut request = fetch(&[("a", 1, 0), ("a", 0, 1)]).with_max_wait_ms(max_wait_ms);
+        let asked = &mut request.topics[1].partitions[0];
+        (asked.current_leader_epoch, asked.last_fetched_epoch) = (current, last_fetched);
+        let response = timeout(PROMPTLY, node.call(12, &request)).await.expect("a response");
+        let data = partitions(&response)[1].1;
+        assert_eq!((data.error_code, data.high_watermark), (error, high_watermark));
+    }
 }
 
 #[tokio::test]
