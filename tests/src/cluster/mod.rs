@@ -37,6 +37,7 @@ mod recovery;
 mod restarts;
 mod scenarios;
 mod snapshots;
+mod staged;
 mod tie_breakers;
 mod tiering;
 mod transactions;

@@ -8,8 +8,9 @@ use uuid::Uuid;
 
 use super::lossy_topic::FRAGILE;
 use super::pending_requests::{PendingWrite, WriteKind};
+use super::staged::{StagedOutcome, StagedWrite};
 use super::world::World;
-use crate::simulation::{Broken, Random};
+use crate::simulation::{APPENDED_IN_ROUND, Broken, DECLINED_BY_ROUND, Random, STOPPED_WHILE_STAGED};
 
 /// A producer for a single partition.
 pub(super) struct Producer {
@@ -21,6 +22,7 @@ pub(super) struct Producer {
     topic_id: Uuid,
     sequence: i32,
     batch: Option<ProducedBatch>,
+    staged: Option<StagedWrite>,
     waiting: Option<PendingWrite>,
     batches_built: u64,
     pub(super) acknowledged: u64,
@@ -35,6 +37,7 @@ impl Producer {
             topic_id: Uuid::nil(),
             sequence: 0,
             batch: None,
+            staged: None,
             waiting: None,
             batches_built: 0,
             acknowledged: 0,
@@ -67,14 +70,46 @@ impl World {
         result
     }
 
+    fn acknowledge_batch(&mut self, producer: &mut Producer, write: &PendingWrite) -> Result<(), Broken> {
+        let batch = producer.batch.take().expect("a batch is in flight");
+        producer.sequence += batch.header.record_count;
+        producer.acknowledged += 1;
+        self.acknowledge_write(write)
+    }
+
+    /// Runs one step of a producer whose batch is staged.
+    fn step_staged(&mut self, producer: &mut Producer, staged: StagedWrite) -> Result<&'static str, Broken> {
+        match self.poll_staged(staged) {
+            StagedOutcome::Pending(staged) => {
+                producer.staged = Some(staged);
+                Ok("waits")
+            }
+            StagedOutcome::Declined => Ok(DECLINED_BY_ROUND),
+            StagedOutcome::Unknown => {
+                producer.batch.take_if(|_| producer.id < 0);
+                Ok(STOPPED_WHILE_STAGED)
+            }
+            StagedOutcome::Placed(write) => {
+                producer.waiting = Some(write);
+                Ok(APPENDED_IN_ROUND)
+            }
+            StagedOutcome::Committed(write) => self.acknowledge_batch(producer, &write).map(|()| APPENDED_IN_ROUND),
+        }
+    }
+
     fn step_producer(&mut self, producer: &mut Producer) -> Result<&'static str, Broken> {
+        let was_staged = producer.staged.is_some();
+        if let Some(staged) = producer.staged.take() {
+            let outcome = self.step_staged(producer, staged)?;
+            if outcome != DECLINED_BY_ROUND {
+                return Ok(outcome);
+            }
+            self.report.outcome(outcome);
+        }
         if let Some(waiting) = producer.waiting.take() {
             let commit_status = self.write_outcome(&waiting);
             if commit_status == Some(CommitStatus::Committed) {
-                let batch = producer.batch.take().expect("a batch is in flight");
-                producer.sequence += batch.header.record_count;
-                producer.acknowledged += 1;
-                self.acknowledge_write(&waiting)?;
+                self.acknowledge_batch(producer, &waiting)?;
                 return Ok("acknowledged");
             }
             let leads = waiting.partition.leader_epoch() == Some(waiting.end.epoch);
@@ -115,6 +150,11 @@ impl World {
             None => producer.next_batch(now_ms, &mut self.random),
         };
         producer.batch = Some(batch.clone());
+        let may_stage = !was_staged && producer.topic != FRAGILE && node.has_rounds_for(&partition);
+        if may_stage && self.random.percent(50) {
+            producer.staged = Some(StagedWrite::new(self.member(id), &partition, batch));
+            return Ok("staged");
+        }
         // Some batches are written through, as with `acks=1`, between those of the other producers.
         let appended = match producer.id < 0 && producer.batches_built.is_multiple_of(4) {
             true => node.append(&partition, &batch),

@@ -25,10 +25,13 @@ mod start;
 mod trace;
 mod world;
 
+pub(crate) use clients::staged::{is_finished, stage};
 pub(crate) use clock::SimulatedClock;
 pub(crate) use faults::{DIR_SYNC_ERRORS, ERRORS, has_tails};
 pub(crate) use random::Random;
-pub(crate) use report::{APPENDED_TO_TAIL, Broken, STOPPED_WITH_TAIL};
+pub(crate) use report::{
+    APPENDED_IN_ROUND, APPENDED_TO_TAIL, Broken, DECLINED_BY_ROUND, STOPPED_WHILE_STAGED, STOPPED_WITH_TAIL,
+};
 pub use report::{Report, Violation};
 pub(crate) use settings::{SimulatedSettings, metadata_settings, ring_settings};
 pub(crate) use trace::Trace;

@@ -6,6 +6,10 @@ use std::fmt;
 /// Outcomes that show that a simulation reaches the logs' tails.
 pub(crate) const APPENDED_TO_TAIL: &str = "batches appended to a tail";
 pub(crate) const STOPPED_WITH_TAIL: &str = "processes ended with batches in a tail";
+/// Outcomes that show that a simulation reaches rounds.
+pub(crate) const APPENDED_IN_ROUND: &str = "batches appended in a round";
+pub(crate) const DECLINED_BY_ROUND: &str = "batches declined by a round";
+pub(crate) const STOPPED_WHILE_STAGED: &str = "staged requests whose process ended";
 
 /// An invariant violation, before the seed and step are attached.
 #[derive(Debug, Clone)]
@@ -90,6 +94,21 @@ impl Report {
             "{} seeds have {appended} {APPENDED_TO_TAIL}, and {stopped} {STOPPED_WITH_TAIL}",
             self.seeds
         );
+    }
+
+    /// Like [`Report::assert_covers_tails`], for staged requests.
+    pub fn assert_covers_rounds(&self) {
+        for (outcome, seeds_each) in [
+            (APPENDED_IN_ROUND, 1),
+            (DECLINED_BY_ROUND, 5),
+            (STOPPED_WHILE_STAGED, 50),
+        ] {
+            let (count, seeds) = (self.count(outcome), self.seeds);
+            assert!(
+                seeds < 50 || count > seeds / seeds_each,
+                "{seeds} seeds have {count} {outcome}"
+            );
+        }
     }
 
     /// Adds the counts of another run.

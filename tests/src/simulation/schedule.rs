@@ -356,12 +356,12 @@ impl World {
             self.run_maintenance()?;
             self.poll_responses()?;
             self.clock.advance(50);
-            if self.waiting.is_empty() && self.groups.is_idle() && self.is_metadata_idle() {
+            if self.staged.is_empty() && self.waiting.is_empty() && self.groups.is_idle() && self.is_metadata_idle() {
                 break;
             }
         }
         self.report.checked(LIVENESS);
-        let (produces, now) = (self.waiting.len(), self.clock.monotonic_ms());
+        let (produces, now) = (self.staged.len() + self.waiting.len(), self.clock.monotonic_ms());
         if produces > 0 || !self.groups.is_idle() || !self.is_metadata_idle() {
             let (groups, metadata) = (self.groups.is_idle(), self.is_metadata_idle());
             return broken(

@@ -16,12 +16,13 @@ use super::clients::groups::GroupClients;
 use super::clients::members::Members;
 use super::clients::metadata::MetadataClient;
 use super::clients::producer::{Producer, WaitingProduce};
+use super::clients::staged::StagedProduce;
 use super::clock::SimulatedClock;
 use super::encryption::Keys;
 use super::faults::{FaultHistory, PlannedStop};
 use super::model::{Compacted, PartitionModel, SentBatch};
 use super::random::Random;
-use super::report::{Broken, Report};
+use super::report::{Broken, Report, STOPPED_WHILE_STAGED};
 use super::trace::Trace;
 
 pub(crate) const DATA: &str = "/data";
@@ -53,6 +54,7 @@ pub(crate) struct World {
     pub(crate) compacted: BTreeMap<GroupId, Compacted>,
     pub(crate) sent: BTreeMap<u64, SentBatch>,
     pub(crate) producers: Vec<Producer>,
+    pub(crate) staged: Vec<StagedProduce>,
     pub(crate) waiting: Vec<WaitingProduce>,
     pub(crate) metadata: MetadataClient,
     pub(crate) groups: GroupClients,
@@ -92,6 +94,7 @@ impl World {
             compacted: BTreeMap::new(),
             sent: BTreeMap::new(),
             producers: Vec::new(),
+            staged: Vec::new(),
             waiting: Vec::new(),
             metadata: MetadataClient::default(),
             groups: GroupClients::default(),
@@ -160,6 +163,7 @@ impl World {
         if self.is_stopped() {
             return Ok(());
         }
+        self.poll_staged()?;
         self.poll_produces()?;
         self.poll_metadata()?;
         self.poll_offset_requests()?;
@@ -168,6 +172,9 @@ impl World {
 
     /// Drops all pending requests when the node stops.
     pub(crate) fn disconnect_clients(&mut self) {
+        self.staged
+            .drain(..)
+            .for_each(|_| self.report.outcome(STOPPED_WHILE_STAGED));
         self.waiting.clear();
         self.producers.iter_mut().for_each(Producer::disconnect);
         self.metadata.disconnect();

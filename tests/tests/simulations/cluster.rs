@@ -41,7 +41,9 @@ fn every_seed_with_two_replicas_and_restarts_keeps_the_invariants() {
 
 #[test]
 fn every_seed_with_combined_features_keeps_the_invariants() {
-    check_seeds("WEIR_COMBINED", COMBINED_SEEDS, run_from(FIRST_COMBINED)).assert_covers_tails();
+    let report = check_seeds("WEIR_COMBINED", COMBINED_SEEDS, run_from(FIRST_COMBINED));
+    report.assert_covers_tails();
+    report.assert_covers_rounds();
 }
 
 #[test]

@@ -43,6 +43,7 @@ fn every_seed_keeps_the_invariants_with_a_write_ahead_ring() {
         run(seed, Options::with_ring(seed, is_verbose))
     });
     report.assert_covers_tails();
+    report.assert_covers_rounds();
 }
 
 #[test]

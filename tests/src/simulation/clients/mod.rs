@@ -8,3 +8,4 @@ pub(crate) mod members;
 pub(crate) mod metadata;
 pub(crate) mod producer;
 pub(crate) mod recreate;
+pub(crate) mod staged;

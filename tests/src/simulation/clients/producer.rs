@@ -57,9 +57,28 @@ struct PartitionState {
 }
 
 #[derive(Debug, Clone)]
-struct Batch {
-    token: u64,
+pub(super) struct Batch {
+    pub(super) token: u64,
     bytes: Bytes,
+}
+
+impl WaitingProduce {
+    pub(super) fn new(
+        partition: &Arc<Partition>,
+        token: u64,
+        producer: Option<i64>,
+        base_offset: i64,
+        end: BatchEnd,
+    ) -> Self {
+        WaitingProduce {
+            partition: partition.clone(),
+            token,
+            base_offset,
+            end,
+            producer,
+            receiver: partition.committed(end),
+        }
+    }
 }
 
 impl Producer {
@@ -146,6 +165,9 @@ impl World {
     fn produce_plain(&mut self, partition: &Arc<Partition>) -> Result<(), Broken> {
         let (batch, _) = self.new_batch(partition, None);
         let is_all = self.random.percent(70);
+        if is_all && self.try_stage(partition, &batch, None)? {
+            return Ok(());
+        }
         let Some(append) = self.append(partition, &batch, is_all)? else {
             return Ok(());
         };
@@ -185,6 +207,9 @@ impl World {
         let state = self.producers[which].partitions.entry(partition.id).or_default();
         let (waiting, sent, sequence) = (state.queue.len(), state.sent, state.next_sequence);
         let id = self.producers[which].id;
+        if self.has_staged(id, partition.id) {
+            return Ok(());
+        }
         if sent == waiting {
             if waiting == MAX_IN_FLIGHT {
                 return Ok(());
@@ -201,6 +226,9 @@ impl World {
         else {
             return Ok(());
         };
+        if sent == 0 && self.try_stage(partition, &batch, Some(id))? {
+            return Ok(());
+        }
         let Some(append) = self.append(partition, &batch, true)? else {
             return Ok(());
         };
@@ -212,9 +240,7 @@ impl World {
             }
         };
         self.trace(format!("{partition} producer {id} batch {} is at {base}", batch.token));
-        if let Some(state) = self.producers[which].partitions.get_mut(&partition.id) {
-            state.sent += 1;
-        }
+        self.count_as_sent(id, partition.id);
         self.await_ack(partition, batch.token, Some(id), base, append.end());
         Ok(())
     }
@@ -257,14 +283,15 @@ impl World {
         }
     }
 
+    pub(super) fn validate(&self, partition: &Partition, batch: &Batch) -> Result<ProducedBatch, Broken> {
+        let valid = validate_produced(&batch.bytes, &partition.settings().rules, self.clock.wall_ms());
+        valid.or_else(|error| broken("a valid batch is accepted", error.to_string()))
+    }
+
     /// Appends one batch, with `acks=all` or `acks=1`. Returns `None` if it was rejected or the node stopped before responding.
     fn append(&mut self, partition: &Arc<Partition>, batch: &Batch, is_all: bool) -> Result<Option<Append>, Broken> {
         let Some(node) = self.node() else { return Ok(None) };
-        let rules = partition.settings().rules.clone();
-        let valid: ProducedBatch = match validate_produced(&batch.bytes, &rules, self.clock.wall_ms()) {
-            Ok(valid) => valid,
-            Err(error) => return broken("a valid batch is accepted", error.to_string()),
-        };
+        let valid = self.validate(partition, batch)?;
         let result = match is_all {
             true => node.append_awaited(partition, &valid),
             false => node.append(partition, &valid),
@@ -307,16 +334,16 @@ impl World {
     }
 
     fn await_ack(&mut self, partition: &Arc<Partition>, token: u64, producer: Option<i64>, base: i64, end: BatchEnd) {
-        let receiver = partition.committed(end);
-        let partition = partition.clone();
-        self.waiting.push(WaitingProduce {
-            partition,
-            token,
-            base_offset: base,
-            end,
-            producer,
-            receiver,
-        });
+        self.waiting
+            .push(WaitingProduce::new(partition, token, producer, base, end));
+    }
+
+    /// Counts an idempotent producer's next batch as in flight.
+    pub(super) fn count_as_sent(&mut self, producer: i64, partition: GroupId) {
+        let producer = self.producers.iter_mut().find(|it| it.id == producer);
+        if let Some(state) = producer.and_then(|it| it.partitions.get_mut(&partition)) {
+            state.sent += 1;
+        }
     }
 
     pub(crate) fn poll_produces(&mut self) -> Result<(), Broken> {
@@ -342,7 +369,7 @@ impl World {
         Ok(())
     }
 
-    fn handle_ack(&mut self, waiting: WaitingProduce) -> Result<(), Broken> {
+    pub(super) fn handle_ack(&mut self, waiting: WaitingProduce) -> Result<(), Broken> {
         let WaitingProduce {
             partition,
             token,
