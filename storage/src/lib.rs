@@ -27,11 +27,3 @@ pub mod record_batch;
 pub mod ring;
 pub mod time_index;
 pub mod txn_index;
-
-/// TEMPORARY
-pub fn knob(name: &'static str, default: u64) -> u64 {
-    static ALL: std::sync::LazyLock<Vec<(String, u64)>> = std::sync::LazyLock::new(|| {
-        std::env::vars().filter_map(|(k, v)| Some((k.strip_prefix("KNOB_")?.to_owned(), v.parse().ok()?))).collect()
-    });
-    ALL.iter().find(|it| it.0 == name).map_or(default, |it| it.1)
-}

@@ -164,7 +164,11 @@ pub(super) fn open_node(
     if syncs {
         const RING_SIZE_SETTING: &str = "weir.log.ring.bytes";
         let mut bytes = config.settings().long(RING_SIZE_SETTING).unsigned_abs();
-        if config.settings().set_at_start().all(|(name, ..)| name != RING_SIZE_SETTING) {
+        if config
+            .settings()
+            .set_at_start()
+            .all(|(name, ..)| name != RING_SIZE_SETTING)
+        {
             // Recovery keeps the unsynced part of all rings in memory.
             let share = storage::memory::total().unwrap_or(0) / 16 / node.log_dirs().len();
             bytes = (share as u64).clamp(bytes / 4, bytes);

@@ -22,7 +22,7 @@ pub(super) fn start_workers(survives_hung_disk: bool) -> Result<Workers, ServeEr
     } else {
         Workers::start
     };
-    start(count.max(storage::knob("WORKERS", MIN_WORKERS as u64) as usize)).map_err(ServeError::Threads)
+    start(count.max(MIN_WORKERS)).map_err(ServeError::Threads)
 }
 
 /// The allocator returns a thread's unused memory only when that thread allocates a large block, which a worker whose clients have

@@ -581,7 +581,7 @@ impl Replica {
         step: impl FnOnce(&mut Core) -> Result<T, ReplicaError>,
     ) -> Result<T, ReplicaError> {
         self.run_or_take_offline(|core| {
-            if !core.may_delay_proposal() || storage::knob("EARLY", 0) == 1 {
+            if !core.may_delay_proposal() {
                 core.propose_written()?;
             }
             step(core)

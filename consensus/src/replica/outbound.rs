@@ -146,7 +146,13 @@ impl Outbound {
             let descriptor = Descriptor::decode(&entry.data)?;
             let bytes = match &mut whole {
                 Some(whole) => whole.split_to(descriptor.size as usize),
-                None => self.reader.read_for_replica(descriptor.base_offset).ok()??.read().ok()?.into(),
+                None => self
+                    .reader
+                    .read_for_replica(descriptor.base_offset)
+                    .ok()??
+                    .read()
+                    .ok()?
+                    .into(),
             };
             if !matches_descriptor(&descriptor, entry.term, &bytes) {
                 // Report corruption unless the batch was truncated or compacted. A leader with a corrupt log would
@@ -273,8 +279,14 @@ impl Core {
     /// The file range of the batches from `first` to `last`, if these entries are cached and in one segment.
     fn slice_of(&self, first: &Entry, last: &Entry, len: u64) -> Option<Slice> {
         let raft_log = self.node.store();
-        let (first, end) = (raft_log.cached_entry(first.index)?.end, raft_log.cached_entry(last.index)?.end);
-        let position = end.position.checked_sub(len).filter(|_| first.segment_base == end.segment_base)?;
+        let (first, end) = (
+            raft_log.cached_entry(first.index)?.end,
+            raft_log.cached_entry(last.index)?.end,
+        );
+        let position = end
+            .position
+            .checked_sub(len)
+            .filter(|_| first.segment_base == end.segment_base)?;
         let segments = raft_log.log.reader().segments();
         let found = segments.binary_search_by_key(&end.segment_base, |segment| segment.base_offset());
         let file = segments[found.ok()?].file().clone();

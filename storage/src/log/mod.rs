@@ -81,7 +81,7 @@ pub use scrub::{Scrub, Scrubbed};
 pub use segment::Segment;
 pub use sibling_dirs::sibling_path;
 pub use snapshot_install::{Beginning, INSTALL, IncomingError, IncomingLog, Outline, install_dir};
-pub use tail::TailMemory;
+pub use tail::{MAX_TAIL_BATCH_BYTES, TailMemory};
 
 use crate::disk::{DiskFile, FailedWrite};
 use crate::leader_epochs::LeaderEpochs;

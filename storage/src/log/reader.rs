@@ -182,7 +182,9 @@ impl LogReader {
 
     /// The confirmed corruption, if any.
     pub fn damage(&self) -> Option<Arc<Corruption>> {
-        self.is_corrupt.load(Ordering::Acquire).then(|| self.corruption.load_full())?
+        self.is_corrupt
+            .load(Ordering::Acquire)
+            .then(|| self.corruption.load_full())?
     }
 
     pub(super) fn corruption_in(&self, segment: &Segment) -> Option<Arc<Corruption>> {

@@ -395,18 +395,31 @@ impl Fetch {
 
     /// Whether no partition has new records.
     fn is_at_log_ends(&self, context: &Context) -> bool {
-        !self.any_local_partition(context, |it, requested| requested.fetch_offset != it.reader().committed())
+        !self.any_local_partition(context, |it, requested| {
+            requested.fetch_offset != it.reader().committed()
+        })
     }
 
     /// Visits the requested partitions that this node has, until `found` returns true.
-    fn any_local_partition(&self, context: &Context, mut found: impl FnMut(&Partition, &PartitionRequest) -> bool) -> bool {
+    fn any_local_partition(
+        &self,
+        context: &Context,
+        mut found: impl FnMut(&Partition, &PartitionRequest) -> bool,
+    ) -> bool {
         let (locator, version) = (context.node.locator(), self.header.api_version);
         let mut by_topic = self.fetching.asked.chunk_by(|a, b| a.key.is_of_same_topic(&b.key));
         by_topic.any(|of_topic| {
-            locator.local_topic(topic_key(&of_topic[0].key, version)).is_some_and(|topic| {
-                let mut of_topic = of_topic.iter();
-                of_topic.any(|it| topic.partitions.get(&it.key.partition).is_some_and(|local| found(local, it)))
-            })
+            locator
+                .local_topic(topic_key(&of_topic[0].key, version))
+                .is_some_and(|topic| {
+                    let mut of_topic = of_topic.iter();
+                    of_topic.any(|it| {
+                        topic
+                            .partitions
+                            .get(&it.key.partition)
+                            .is_some_and(|local| found(local, it))
+                    })
+                })
         })
     }
 

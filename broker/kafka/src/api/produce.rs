@@ -255,7 +255,7 @@ fn respond_after_commit(header: RequestHeader, job: ProduceJob, deadline: Instan
             commit,
         } in waiting
         {
-            if commit.settle(&context.node) {
+            if commit.is_done() {
                 continue;
             }
             let written = commit.partition().clone();

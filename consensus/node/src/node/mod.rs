@@ -40,7 +40,7 @@ use crate::store::deferred_removal::Removals;
 use crate::store::dirs::NOT_RESPONDING;
 use crate::store::flush::{Flusher, Urgency};
 use crate::store::partition::traffic::NodeTraffic;
-use crate::store::partition::{Commit, HostedPartitions, Partition, TopicMap};
+use crate::store::partition::{HostedPartitions, Partition, TopicMap};
 use crate::store::tasks::TaskPool;
 use crate::transport::Peers;
 use cluster::{OfflineReplicas, Reassignments, RebuildBackoff, Sessions, SnapshotInstalls};
@@ -380,20 +380,6 @@ impl Node {
     /// suppressed repeats, if any.
     pub fn allow_log(&self, what: &str, error: &dyn std::fmt::Display) -> Option<Option<u64>> {
         self.context.rate_limit_log(what, error)
-    }
-}
-
-impl Commit {
-    /// Tries to complete the commit without waiting, and returns whether it is done. If recent flushes were fast,
-    /// flushes on this thread to save a wake-up.
-    pub fn settle(&self, node: &Node) -> bool {
-        // With write caching, the batch waits in the outboxes.
-        self.partition().dispatch_outbound();
-        if self.is_done() {
-            return true;
-        }
-        node.flusher.run_inline_pass_if_fast();
-        self.is_done()
     }
 }
 

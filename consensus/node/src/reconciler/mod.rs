@@ -458,7 +458,7 @@ impl Reconciler {
             let partition = Arc::new(partition);
             partition.update_tie_breaker(image);
             if assignment.is_shared() {
-                partition.start_replication(&self.tasks, &self.flusher);
+                partition.start_replication(&self.tasks);
             }
             opened.push(partition);
             if opened.len() % OPENED_PARTITIONS_PER_SYNC == 0 {

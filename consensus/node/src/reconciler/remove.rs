@@ -61,7 +61,7 @@ impl Reconciler {
             if !assignment.replicas.contains(&self.node_id) {
                 removed.push(partition.clone());
             } else if assignment.is_shared() && !partition.may_be_replicated() {
-                partition.start_replication(&self.tasks, &self.flusher);
+                partition.start_replication(&self.tasks);
             }
         }
         if removed.is_empty() {

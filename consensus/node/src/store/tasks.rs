@@ -11,11 +11,8 @@ use crate::store::flush::abort_on_panic;
 pub struct BackgroundTask {
     pool: Arc<TaskPool>,
     state: Mutex<TaskState>,
-    run: Box<dyn Fn() -> Option<FollowUpTask> + Send + Sync>,
+    run: Box<dyn Fn() + Send + Sync>,
 }
-
-/// Work that a thread does right after a task, while another thread may already run that task again.
-pub(crate) type FollowUpTask = Box<dyn FnOnce()>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum TaskState {
@@ -47,7 +44,7 @@ impl BackgroundTask {
 
     fn run(self: &Arc<Self>) {
         *self.state.lock() = TaskState::Running;
-        let follow_up = (self.run)();
+        (self.run)();
         let mut state = self.state.lock();
         *state = match *state {
             TaskState::RerunRequested => {
@@ -56,8 +53,6 @@ impl BackgroundTask {
             }
             _ => TaskState::Idle,
         };
-        drop(state);
-        follow_up.into_iter().for_each(|follow_up| follow_up());
     }
 }
 
@@ -77,17 +72,6 @@ struct TaskQueue {
 impl TaskPool {
     /// Creates a task that calls `run` whenever it is scheduled.
     pub fn background_task(self: &Arc<Self>, run: impl Fn() + Send + Sync + 'static) -> Arc<BackgroundTask> {
-        self.task_with_follow_up(move || {
-            run();
-            None
-        })
-    }
-
-    /// Like [`TaskPool::background_task`], for a task that may return follow-up work.
-    pub(crate) fn task_with_follow_up(
-        self: &Arc<Self>,
-        run: impl Fn() -> Option<FollowUpTask> + Send + Sync + 'static,
-    ) -> Arc<BackgroundTask> {
         Arc::new(BackgroundTask {
             pool: self.clone(),
             state: Mutex::new(TaskState::Idle),

@@ -168,7 +168,7 @@ impl Table {
             let table = &writer.0;
             if let Some(end) = decided.depends_on {
                 let commit = Commit::new(table.partition.clone(), end);
-                if !commit.settle(&table.node) {
+                if !commit.is_done() {
                     match commit.done().await {
                         Committed::Yes => {}
                         Committed::Never => return Err(table.out_of_service_error()),

@@ -25,11 +25,14 @@ impl<const N: usize> Published<N> {
     pub(in crate::log) fn get(&self) -> [LogPosition; N] {
         loop {
             let version = self.version.load(Acquire);
-            let positions = self.positions.each_ref().map(|[offset, segment_base, position]| LogPosition {
-                offset: offset.load(Relaxed).cast_signed(),
-                segment_base: segment_base.load(Relaxed).cast_signed(),
-                position: position.load(Relaxed),
-            });
+            let positions = self
+                .positions
+                .each_ref()
+                .map(|[offset, segment_base, position]| LogPosition {
+                    offset: offset.load(Relaxed).cast_signed(),
+                    segment_base: segment_base.load(Relaxed).cast_signed(),
+                    position: position.load(Relaxed),
+                });
             fence(Acquire);
             if version.is_multiple_of(2) && self.version.load(Relaxed) == version {
                 return positions;

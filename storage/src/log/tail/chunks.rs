@@ -35,7 +35,10 @@ impl Chunks {
             if at == 0 || self.chunks.is_empty() {
                 self.chunks.push_back(Arc::new(Chunk::new(memory)));
             }
-            let (last, len) = (self.chunks.back_mut().expect("a chunk was added"), left.min(CHUNK_BYTES - at));
+            let (last, len) = (
+                self.chunks.back_mut().expect("a chunk was added"),
+                left.min(CHUNK_BYTES - at),
+            );
             bytes.copy_to_slice(&mut Arc::make_mut(last)[at..at + len]);
             self.range.end += len as u64;
             left -= len;
@@ -46,7 +49,10 @@ impl Chunks {
     pub(super) fn pieces(&self, wanted: Range<u64>) -> impl Iterator<Item = &[u8]> {
         debug_assert!(self.range.start <= wanted.start && wanted.end <= self.range.end);
         (wanted.start / CHUNK..wanted.end.div_ceil(CHUNK)).map(move |number| {
-            let (chunk, base) = (&self.chunks[(number - self.range.start / CHUNK) as usize], number * CHUNK);
+            let (chunk, base) = (
+                &self.chunks[(number - self.range.start / CHUNK) as usize],
+                number * CHUNK,
+            );
             &chunk[wanted.start.saturating_sub(base) as usize..CHUNK.min(wanted.end - base) as usize]
         })
     }
@@ -57,8 +63,10 @@ impl Chunks {
         if range.is_empty() {
             return *self = Chunks::default();
         }
-        self.chunks.drain(..(range.start / CHUNK - self.range.start / CHUNK) as usize);
-        self.chunks.truncate((range.end.div_ceil(CHUNK) - range.start / CHUNK) as usize);
+        self.chunks
+            .drain(..(range.start / CHUNK - self.range.start / CHUNK) as usize);
+        self.chunks
+            .truncate((range.end.div_ceil(CHUNK) - range.start / CHUNK) as usize);
         self.range = range;
     }
 }

@@ -82,13 +82,19 @@ impl SegmentFile {
             return Ok(());
         };
         if **is_closed {
-            return Err(io::Error::other("the log was closed before its last batches were written"));
+            return Err(io::Error::other(
+                "the log was closed before its last batches were written",
+            ));
         }
         // An encrypted file refuses a write that ends within the remains of a failed one.
         if !self.has_failed() {
             range.end = range.end.min(end);
         }
-        let written = write_all_at(&*self.stored, &Vec::from_iter(chunks.pieces(range.clone())), range.start);
+        let written = write_all_at(
+            &*self.stored,
+            &Vec::from_iter(chunks.pieces(range.clone())),
+            range.start,
+        );
         self.has_failed.store(written.is_err(), Ordering::Relaxed);
         if written.is_err() {
             // On a full disk, the journal and the metadata log need this space to delete data.

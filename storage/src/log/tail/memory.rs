@@ -47,7 +47,11 @@ impl TailMemory {
     /// Frees half of the chunks that were not needed since the last call, or all unused ones if the logs are idle.
     pub fn shrink(&self, is_idle: bool) {
         let spare = &mut *self.spare.lock();
-        let kept = if is_idle { 0 } else { spare.chunks.len() - spare.fewest.div_ceil(2) };
+        let kept = if is_idle {
+            0
+        } else {
+            spare.chunks.len() - spare.fewest.div_ceil(2)
+        };
         spare.chunks.truncate(kept);
         spare.fewest = kept;
     }

@@ -24,7 +24,7 @@ use super::segment::Segment;
 use crate::record_batch::BatchHeader;
 
 /// For a larger batch, the copy costs more than the write that it saves.
-const MAX_BATCH_BYTES: usize = 256 << 10;
+pub const MAX_TAIL_BATCH_BYTES: usize = 256 << 10;
 
 impl Log {
     /// Whether all these batches can be appended to the tail, without any I/O.
@@ -34,8 +34,11 @@ impl Log {
         let fits = |header: BatchHeader| {
             // A fetch from the tail counts records by their offsets.
             let is_dense = i64::from(header.record_count) == i64::from(header.last_offset_delta) + 1;
-            let fits = is_dense && header.size() <= MAX_BATCH_BYTES && !self.is_roll_due(&header, before, now_ms);
-            before = (before.0 + header.size() as u64, before.1 + i64::from(header.record_count));
+            let fits = is_dense && header.size() <= MAX_TAIL_BATCH_BYTES && !self.is_roll_due(&header, before, now_ms);
+            before = (
+                before.0 + header.size() as u64,
+                before.1 + i64::from(header.record_count),
+            );
             fits
         };
         is_healthy
@@ -57,7 +60,8 @@ impl Log {
         let written = segment.tail().write_tail();
         let written = written.map_err(|error| self.files.error("write", segment.base_offset())(error));
         if written.is_err() || self.failed_append.is_none() {
-            self.reader.set_write_failure(written.as_ref().err().map(ToString::to_string));
+            self.reader
+                .set_write_failure(written.as_ref().err().map(ToString::to_string));
         }
         written
     }

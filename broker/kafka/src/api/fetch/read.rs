@@ -240,7 +240,11 @@ impl Fetch {
                     }
                     let is_in_memory = slice.position >= slice.file.buffered_from();
                     data.records = vec![Part::File {
-                        file: if is_in_memory { slice.file } else { reader.watched(slice.file) },
+                        file: if is_in_memory {
+                            slice.file
+                        } else {
+                            reader.watched(slice.file)
+                        },
                         position: slice.position,
                         len: slice.len,
                     }];

@@ -5,6 +5,7 @@ use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use node::metadata::topic_name::is_internal_topic;
 use node::{Commit, Staged, StagedBatch, Ticket};
 use storage::journal::GroupId;
+use storage::log::MAX_TAIL_BATCH_BYTES;
 use storage::record_batch::TimestampType;
 use tokio::time::{Instant, timeout_at};
 use weir_wire::produce::{ProducePartition, ProduceTopic};
@@ -19,7 +20,7 @@ impl ProduceJob {
     /// Validates and stages all batches, or none. They must not be transactional.
     pub(super) fn try_stage(&self, context: &Context) -> Option<Staged> {
         let (connection, lane) = (&self.connection, &self.connection.sequence.lane);
-        if self.acks != ACKS_ALL || storage::knob("STAGE", 1) == 0 || connection.identity().is_node() {
+        if self.acks != ACKS_ALL || connection.identity().is_node() {
             return None;
         }
         let is_in_order =
@@ -53,7 +54,7 @@ impl ProduceJob {
                     validation_pool::validate(records, &settings.rules, max_record_bytes, zstd_allowed, now_ms, site);
                 batches.push(StagedBatch {
                     partition: GroupId::new(local.id, *index),
-                    batch: batch.ok()?,
+                    batch: batch.ok().filter(|it| it.bytes.len() <= MAX_TAIL_BATCH_BYTES)?,
                     placed: None,
                 });
             }

@@ -30,6 +30,7 @@ use crate::metadata::fault::{FaultKind, PartitionFault};
 use crate::node::Node;
 use crate::node::cluster::{OfflineReplicas, Reassignments, RebuildBackoff, Sessions, SnapshotInstalls};
 use crate::node::metadata_log::MetadataReplicaResources;
+use crate::node::rounds::Stage;
 use crate::reconciler::Reconciler;
 use crate::reconciler::metadata_cache::Metadata;
 use crate::reconciler::metadata_log::MetadataError;
@@ -38,7 +39,6 @@ use crate::store::deferred_removal::Removals;
 use crate::store::dirs::{Dirs, SecondaryDirs};
 use crate::store::flush::{Flusher, Urgency};
 use crate::store::partition::HostedPartitions;
-use crate::node::rounds::Stage;
 use crate::store::ring::leftovers::{self, RingDataLoss};
 use crate::store::tasks::TaskPool;
 pub use metadata::RecoverMetadata;
@@ -231,7 +231,7 @@ impl OpenNode {
         let flusher = Flusher::new(context.clone(), hosted.clone(), queue, counters, self.max_cached_bytes);
         let flusher = Arc::new(flusher.with_secondary_flushers());
         if meta.place.is_some() {
-            hosted.metadata().start_replication(&tasks, &flusher);
+            hosted.metadata().start_replication(&tasks);
         }
         let metadata = Arc::new(Metadata::new(hosted.clone(), &meta.cluster_id));
         let removals = Arc::new(Removals::new(context.clone()));

@@ -120,7 +120,7 @@ impl Node {
             .run();
         let metadata = Arc::new(metadata);
         if self.meta.place.is_some() {
-            metadata.start_replication(&self.tasks, &self.flusher);
+            metadata.start_replication(&self.tasks);
         }
         self.hosted.set_metadata(metadata.clone());
         self.flusher.handle_syncfs_failures(failures);

@@ -89,7 +89,7 @@ struct Round {
 impl Node {
     /// Whether batches for this partition's topic can be staged.
     pub fn has_rounds_for(&self, partition: &Partition) -> bool {
-        partition.dir().ring.is_active() && partition.takes_rounds()
+        partition.dir().ring.is_active() && partition.takes_rounds() && partition.commit_meets_min_isr()
     }
 
     /// Queues the batches of a request for the next round. There must be at least one, none transactional, and the lane must have
@@ -230,6 +230,8 @@ fn sorted_members(batches: &[Vec<StagedBatch>]) -> Vec<Member> {
             });
         }
     }
-    members.sort_unstable_by_key(|it| u128::from(it.partition) << 64 | u128::from(it.request) << 32 | u128::from(it.batch));
+    members.sort_unstable_by_key(|it| {
+        u128::from(it.partition) << 64 | u128::from(it.request) << 32 | u128::from(it.batch)
+    });
     members
 }

@@ -64,7 +64,7 @@ impl CommitDelay {
             Some(took) => took.min(self.sync_time * 33 / 32),
         };
         let deadline = now + MAX_DELAY.min(self.sync_time / 2);
-        let waits = storage::knob("NO_DELAY", 0) == 0 && self.sync_time >= MIN_SYNC_TIME && self.taken > 0 && self.passes_to_skip == 0;
+        let waits = self.sync_time >= MIN_SYNC_TIME && self.taken > 0 && self.passes_to_skip == 0;
         self.wait = waits.then_some((self.arrived + self.taken, deadline));
     }
 }

@@ -182,8 +182,8 @@ impl Flusher {
         abort_on_panic(|| {
             while let Some((mut batch, begun)) = self.queue.wait() {
                 self.stalled.take_stalled(&mut batch);
-                let has_synced = self.flush(batch, false);
-                self.queue.end_pass(begun, has_synced);
+                self.flush(batch, false);
+                self.queue.end_pass(begun);
             }
         });
     }
@@ -196,42 +196,18 @@ impl Flusher {
         }
     }
 
-    /// Runs a pass on the caller's thread if recent passes were fast.
-    pub(crate) fn run_inline_pass_if_fast(&self) {
-        let Some((mut batch, begun)) = self.queue.try_begin_inline_pass() else {
-            return;
-        };
-        abort_on_panic(|| {
-            self.stalled.take_stalled(&mut batch);
-            let has_synced = self.flush(batch, false);
-            self.queue.end_inline_pass(begun, has_synced);
-        });
-    }
-
-    /// Flushes a partition now: on the caller's thread if recent passes were fast, otherwise on a flusher thread.
-    pub(crate) fn flush_inline_or_enqueue(&self, partition: &Arc<Partition>) {
-        if !partition.dir().is_first() {
-            return self.push(partition, Urgency::Now);
-        }
-        self.queue.push(partition, Urgency::WhenAwaited);
-        self.run_inline_pass_if_fast();
-        if partition.queued.load(Ordering::SeqCst) || partition.wants_flush() {
-            self.queue.push(partition, Urgency::Now);
-        }
-    }
-
     /// Runs one pass on the caller's thread. Returns whether anything was queued.
     pub fn pass(&self) -> bool {
         self.all_flushers()
             .for_each(|flusher| flusher.stalled.requeue_all(&flusher.queue));
         let passes = self
             .all_flushers()
-            .filter_map(|flusher| Some(flusher.flush(flusher.queue.take()?, false)));
+            .filter_map(|flusher| flusher.queue.take().map(|taken| flusher.flush(taken, false)));
         passes.count() > 0
     }
 
-    /// Runs a pass over `partitions`. Returns whether there was anything to sync.
-    pub(super) fn flush(&self, partitions: Vec<Arc<Partition>>, checkpoint: bool) -> bool {
+    /// Runs a pass over `partitions`.
+    pub(super) fn flush(&self, partitions: Vec<Arc<Partition>>, checkpoint: bool) {
         let mut pass = self.begin_pass(partitions, checkpoint);
         let has_work = pass.has_work();
         let begun = Instant::now();
@@ -241,7 +217,6 @@ impl Flusher {
             self.queue.record_sync(ring_write, pass.partitions_in_ring());
         }
         self.end(pass);
-        has_work
     }
 
     pub(crate) fn finish_pass(&self, mut pass: FlushPass) {
@@ -252,9 +227,7 @@ impl Flusher {
     /// The first of the three phases of [`Flusher::pass`], for callers that act in between: takes the queued
     /// partitions, if any.
     pub fn begin(&self) -> Option<FlushPass> {
-        self.queue
-            .take()
-            .map(|partitions| self.begin_pass(partitions, false))
+        self.queue.take().map(|partitions| self.begin_pass(partitions, false))
     }
 
     /// The second phase of a pass: syncs the files.

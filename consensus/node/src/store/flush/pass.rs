@@ -169,8 +169,10 @@ impl FlushPass {
             }
             Ok(()) => dir.track_io(|| sync_logs(&mut self.flushes, flusher, is_serial)),
         }
-        if !dir.ring.is_active() && self.flushes.iter().any(PendingFlush::could_use_ring) {
-            dir.ring.record_sync(begun.elapsed());
+        if !dir.ring.is_active()
+            && let count @ 1.. = self.flushes.iter().filter(|it| it.could_use_ring()).count() as u32
+        {
+            dir.ring.record_syncs(count, begun.elapsed());
         }
     }
 

@@ -1,11 +1,10 @@
-//! When a flush pass begins, and on which thread.
+//! When a flush pass begins.
 //!
 //! A sync costs about the same for one batch as for many. So writes without a waiter (acks=1, and no consumer at the
 //! log end) stay queued for [`LINGER`], and an awaited write flushes all queued writes with it. Writes that arrive
 //! during a pass wait for its end, unless it takes longer than [`SLOW_PASS_THRESHOLD`].
 //!
-//! If passes are infrequent and faster than a thread switch, as on tmpfs, the waiting request runs its own. A write of the ring may
-//! [wait](CommitDelay) for requests that are about to arrive.
+//! A write of the ring may [wait](CommitDelay) for requests that are about to arrive, and keeps a [pace](PACE_PER_PARTITION).
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -31,18 +30,6 @@ const SLOW_PASS_RING_WRITES: u32 = 8;
 const PACE_PER_PARTITION: Duration = Duration::from_micros(25);
 const MAX_PACE: Duration = Duration::from_millis(1);
 
-/// A pass shorter than this counts as fast.
-const FAST_PASS_THRESHOLD: Duration = Duration::from_micros(200);
-
-/// After this many fast passes, a waiting request flushes on its own connection thread to save a hand-off. A slow pass
-/// subtracts a quarter of this per [`FAST_PASS_THRESHOLD`] of its duration, even below zero, because connection threads must not
-/// wait for disks.
-const FAST_PASSES_BEFORE_INLINE: i64 = 16;
-
-/// A request flushes inline only if no pass ran for this long. Under load, the hand-off to a flusher thread lets more
-/// writes join the pass.
-const MIN_IDLE_TIME: Duration = Duration::from_micros(300);
-
 /// How soon a queued partition is flushed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Urgency {
@@ -62,10 +49,8 @@ pub(super) type StartedPass = (Vec<Arc<Partition>>, Instant);
 pub(crate) struct FlushQueue {
     state: Mutex<State<Arc<Partition>>>,
     not_empty: Condvar,
-    /// Lock-free copies of [`State::is_awaited`] and [`State::are_passes_fast`], written under the lock. Every request checks
-    /// both, and usually has nothing to do.
+    /// A lock-free copy of [`State::is_awaited`], written under the lock. Every request checks it, and usually has nothing to do.
     is_awaited: AtomicBool,
-    is_fast: AtomicBool,
     /// The number of awaited writes so far, which requests increment without the lock. `expected` is a copy of
     /// [`CommitDelay::expected_writes`].
     arrived: AtomicU64,
@@ -169,8 +154,10 @@ impl FlushQueue {
     /// only the ring, for so many `partitions`.
     pub(crate) fn record_sync(&self, ring_write: Option<Duration>, partitions: usize) {
         let (mut state, now) = (self.state.lock(), Instant::now());
-        let pace = (MAX_PACE * storage::knob("MAXPACE", 100) as u32 / 100).min(PACE_PER_PARTITION * partitions as u32 * storage::knob("PACE", 100) as u32 / 100);
-        state.paced_until = ring_write.and_then(|took| pace.checked_sub(took)).map(|rest| now + rest);
+        let pace = MAX_PACE.min(PACE_PER_PARTITION * partitions as u32);
+        state.paced_until = ring_write
+            .and_then(|took| pace.checked_sub(took))
+            .map(|rest| now + rest);
         state.delay.arrived = self.arrived.load(Ordering::SeqCst);
         state.delay.record_sync(ring_write, now);
         self.expected.store(state.delay.expected_writes(), Ordering::SeqCst);
@@ -214,35 +201,9 @@ impl FlushQueue {
         }
     }
 
-    /// Takes the queue for an inline flush by the waiting request. Returns `None` if recent passes were slow or
-    /// frequent, or there is more to sync than one partition. Call [`FlushQueue::end_inline_pass`] afterwards.
-    pub(crate) fn try_begin_inline_pass(&self) -> Option<StartedPass> {
-        if storage::knob("NO_INLINE", 0) == 1 || !self.is_fast.load(Ordering::Relaxed) || self.is_awaited.load(Ordering::Relaxed) {
-            return None;
-        }
-        let mut state = self.state.lock();
-        let now = Instant::now();
-        if !state.can_flush_inline(now) {
-            return None;
-        }
-        state.delay.arrived = self.arrived.load(Ordering::SeqCst);
-        let partitions = state.begin_pass(now);
-        self.publish_and_unlock(state, false);
-        Some((partitions?, now))
-    }
-
     /// Ends a pass from [`FlushQueue::wait`]. The calling thread checks the queue next.
-    pub(crate) fn end_pass(&self, begun: Instant, has_synced: bool) {
-        let mut state = self.state.lock();
-        state.end_pass(begun, has_synced, Instant::now());
-        self.publish_and_unlock(state, false);
-    }
-
-    /// Ends a pass from [`FlushQueue::try_begin_inline_pass`], and wakes a flusher thread if work remains.
-    pub(crate) fn end_inline_pass(&self, begun: Instant, has_synced: bool) {
-        let mut state = self.state.lock();
-        let wakes = state.end_inline_pass(begun, has_synced, Instant::now());
-        self.publish_and_unlock(state, wakes);
+    pub(crate) fn end_pass(&self, begun: Instant) {
+        self.state.lock().end_pass(begun);
     }
 
     /// Lets the flusher threads end once all is flushed.
@@ -251,15 +212,10 @@ impl FlushQueue {
         self.not_empty.notify_all();
     }
 
-    /// Publishes the lock-free copies, unlocks, and wakes a thread if requested. Call after every state change.
+    /// Publishes the lock-free copy, unlocks, and wakes a thread if requested. Call after every state change.
     fn publish_and_unlock(&self, state: MutexGuard<'_, State<Arc<Partition>>>, wakes: bool) {
-        for (copy, value) in [
-            (&self.is_awaited, state.is_awaited),
-            (&self.is_fast, state.are_passes_fast()),
-        ] {
-            if copy.load(Ordering::Relaxed) != value {
-                copy.store(value, Ordering::SeqCst);
-            }
+        if self.is_awaited.load(Ordering::Relaxed) != state.is_awaited {
+            self.is_awaited.store(state.is_awaited, Ordering::SeqCst);
         }
         drop(state);
         if wakes {
@@ -293,14 +249,10 @@ struct State<T> {
     due: Option<Instant>,
     /// When each running pass began, oldest first.
     running: Vec<Instant>,
-    /// When the last pass ended.
-    ended: Option<Instant>,
     /// When a sleeping thread will check the queue without being woken.
     next_check: Option<Instant>,
     /// A thread was woken and has not checked the queue yet.
     is_woken: bool,
-    /// The number of recent fast passes that synced something, minus the penalties for slow ones.
-    fast_passes: i64,
     delay: CommitDelay,
     stopped: bool,
 }
@@ -375,19 +327,8 @@ impl<T> State<T> {
 
     /// When the running pass counts as slow, so that another may start concurrently.
     fn slow_pass_deadline(&self) -> Option<Instant> {
-        let limit = (SLOW_PASS_THRESHOLD * storage::knob("SLOW_MS", 1) as u32).max(SLOW_PASS_RING_WRITES * self.delay.sync_time);
+        let limit = SLOW_PASS_THRESHOLD.max(SLOW_PASS_RING_WRITES * self.delay.sync_time);
         self.running.last().map(|begun| *begun + limit)
-    }
-
-    /// Whether the waiting request should run the pass on its own thread.
-    fn can_flush_inline(&self, now: Instant) -> bool {
-        let is_quiet = self.running.is_empty() && self.ended.is_none_or(|ended| ended + MIN_IDLE_TIME <= now);
-        let is_alone = self.queued.len() == 1 && !self.is_awaited && !self.is_requested;
-        is_quiet && is_alone && self.are_passes_fast() && !self.stopped
-    }
-
-    fn are_passes_fast(&self) -> bool {
-        self.fast_passes >= FAST_PASSES_BEFORE_INLINE
     }
 
     /// Starts a pass with the queued partitions.
@@ -398,29 +339,9 @@ impl<T> State<T> {
         Some(partitions)
     }
 
-    fn end_pass(&mut self, begun: Instant, has_synced: bool, now: Instant) {
+    fn end_pass(&mut self, begun: Instant) {
         let index = self.running.iter().position(|it| *it == begun);
         self.running.remove(index.expect("each pass ends once"));
-        self.ended = Some(now);
-        if !self.running.is_empty() {
-            self.fast_passes = self.fast_passes.min(0);
-            return;
-        }
-        let times_too_slow = ((now - begun).as_micros() / FAST_PASS_THRESHOLD.as_micros()) as i64;
-        if times_too_slow > 0 {
-            self.fast_passes -= FAST_PASSES_BEFORE_INLINE / 4 * times_too_slow;
-        } else if has_synced {
-            self.fast_passes = (self.fast_passes + 1).min(4 * FAST_PASSES_BEFORE_INLINE);
-        }
-    }
-
-    /// Like [`State::end_pass`], for a caller that will not recheck the queue. Returns whether a thread must be woken.
-    fn end_inline_pass(&mut self, begun: Instant, has_synced: bool, now: Instant) -> bool {
-        self.end_pass(begun, has_synced, now);
-        match self.is_awaited && !self.is_empty() {
-            true => self.mark_awaited(),
-            false => self.has_unattended_work(now) && self.request_wakeup(),
-        }
     }
 
     fn is_empty(&self) -> bool {
@@ -447,10 +368,8 @@ impl<T> Default for State<T> {
             is_awaited: false,
             due: None,
             running: Vec::new(),
-            ended: None,
             next_check: None,
             is_woken: false,
-            fast_passes: 0,
             delay: CommitDelay::default(),
             stopped: false,
         }

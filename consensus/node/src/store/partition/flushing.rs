@@ -115,8 +115,8 @@ impl Partition {
         // A drain unpins a partition that has nothing to flush, so batches that are only in the ring would be lost.
         debug_assert!(
             flush.is_some()
- || self.reader.refuses_writes()
- || replica.synced_end().map(|it| it.offset) >= replica.durable_end().map(|it| it.offset),
+                || self.reader.refuses_writes()
+                || replica.synced_end().map(|it| it.offset) >= replica.durable_end().map(|it| it.offset),
             "{self} has nothing to flush, but some of its batches are durable only in the ring"
         );
         // `take_flush` also runs the Raft work that appends deferred, which may have failed.

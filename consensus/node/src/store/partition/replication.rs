@@ -17,8 +17,8 @@ use super::in_sync::IsrState;
 use super::read_index::PendingReads;
 use super::stall::LockAge;
 use super::{NOT_NEWLY_CREATED, Partition, Waiters};
-use crate::store::flush::{Flusher, Urgency};
-use crate::store::tasks::{BackgroundTask, FollowUpTask, TaskPool};
+use crate::store::flush::Urgency;
+use crate::store::tasks::{BackgroundTask, TaskPool};
 use crate::transport::{KnownLeader, Peers};
 
 /// Per replica. Batches beyond this limit are dropped, and the leader resends them.
@@ -150,16 +150,11 @@ impl Partition {
     }
 
     /// Marks the partition as replicated. Messages that write to disk are stepped on the worker threads of `tasks`.
-    pub(crate) fn start_replication(self: &Arc<Self>, tasks: &Arc<TaskPool>, flusher: &Arc<Flusher>) {
-        let (partition, flusher) = (Arc::downgrade(self), Arc::downgrade(flusher));
-        let process = move || {
-            let (partition, flusher) = (partition.upgrade()?, flusher.upgrade()?);
-            // Flush after the task ends, so that heartbeats are still handled if the sync hangs.
-            let is_flush_due = partition.process_inbox();
-            is_flush_due.then(|| Box::new(move || flusher.flush_inline_or_enqueue(&partition)) as FollowUpTask)
-        };
+    pub(crate) fn start_replication(self: &Arc<Self>, tasks: &Arc<TaskPool>) {
+        let partition = Arc::downgrade(self);
+        let process = move || partition.upgrade().iter().for_each(Partition::process_inbox);
         let tasks = self.dir().tasks.as_ref().unwrap_or(tasks);
-        _ = self.replication.inbox_task.set(tasks.task_with_follow_up(process));
+        _ = self.replication.inbox_task.set(tasks.background_task(process));
     }
 
     /// Discards all queued messages.
@@ -215,7 +210,8 @@ impl Partition {
     /// must expedite the flush.
     pub(crate) fn try_append_in_memory(self: &Arc<Self>, message: PeerMessage, now_ms: i64) -> Option<PeerMessage> {
         let replica = (!message.batches.is_empty()).then(|| self.try_lock_replica()).flatten();
-        let Some(replica) = replica.filter(|it| !self.replication.has_input() && it.appends_in_memory(&message, now_ms))
+        let Some(replica) =
+            replica.filter(|it| !self.replication.has_input() && it.appends_in_memory(&message, now_ms))
         else {
             return Some(message);
         };
@@ -329,16 +325,15 @@ impl Partition {
         }
     }
 
-    /// The inbox task: steps queued messages, and reads batches for a lagging follower. Returns whether a flush is due.
-    fn process_inbox(self: &Arc<Self>) -> bool {
-        let is_flush_due = self.step_inbox();
+    /// The inbox task: steps queued messages, and reads batches for a lagging follower.
+    fn process_inbox(self: &Arc<Self>) {
+        self.step_inbox_and_flush();
         self.start_next_read();
         // Only one read per run, for fairness. Releasing the replica reschedules the task if more is needed.
         if let Some(Some(catch_up)) = self.with_replica(|replica| Ok(replica.take_catch_up())) {
             let read = catch_up.read();
             self.with_replica(|replica| replica.caught_up(read));
         }
-        is_flush_due
     }
 
     /// On the leader, proposes the next change towards the sorted `target` members. Returns whether the change is

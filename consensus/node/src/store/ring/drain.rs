@@ -44,7 +44,12 @@ impl Drain {
 
     /// Unpins the synced partitions. The last step frees the ring up to the oldest remaining pin.
     pub(crate) fn end<'a>(self, flusher: &Flusher, synced: impl Iterator<Item = &'a Arc<Partition>>) {
-        let (dir, Drain { ring, head, orphans, .. }) = (&flusher.dir, self);
+        let (
+            dir,
+            Drain {
+                ring, head, orphans, ..
+            },
+        ) = (&flusher.dir, self);
         let mut state = dir.ring.state.lock();
         synced.for_each(|it| state.pins.unpin_below(it.id, Arc::as_ptr(it), head));
         for (group, pin, is_synced) in orphans {
@@ -149,7 +154,7 @@ impl Flusher {
         for (batches, bytes) in due {
             self.dir.track_io(|| {
                 batches.write_earlier_batches();
-                if bytes >= storage::knob("WB", policy::MIN_WRITEBACK_BYTES) {
+                if bytes >= policy::MIN_WRITEBACK_BYTES {
                     batches.start_writeback();
                 }
             });

@@ -30,7 +30,9 @@ impl Flusher {
         });
         let mut state = dir.ring.state.lock();
         dir.ring.is_active.store(ring.is_ok(), Ordering::Release);
-        dir.ring.tails.set_limit(if ring.is_ok() { state.tail_bytes } else { 0 });
+        dir.ring
+            .tails
+            .set_limit(if ring.is_ok() { state.tail_bytes } else { 0 });
         state.phase = ring.map_or(RingPhase::Off, RingPhase::Active);
     }
 

@@ -41,10 +41,10 @@ use drain::DrainProgress;
 use leftovers::LeftoverRing;
 use pins::Pins;
 
-/// A pass whose syncs take longer than this would be faster with a ring.
+/// A sync that takes longer than this would be faster with a ring.
 const SLOW_SYNC_THRESHOLD: Duration = Duration::from_micros(50);
-/// A ring is created when slow passes outnumber fast ones by this much. A nearly idle node, or one on tmpfs, has none.
-const SLOW_PASSES_BEFORE_RING: u32 = 64;
+/// A ring is created when slow syncs outnumber fast ones by this much, in at least four passes. A nearly idle node, or one on tmpfs, has none.
+const SLOW_SYNCS_BEFORE_RING: u32 = 64;
 
 /// How the log directories of a node use write-ahead rings.
 #[derive(Debug, Clone, Copy)]
@@ -122,11 +122,11 @@ enum RingPhase {
     /// No ring is used in this run.
     #[default]
     Off,
-    /// A ring is created when `slow_passes` reaches [`SLOW_PASSES_BEFORE_RING`].
+    /// A ring is created when `slow_syncs` reaches [`SLOW_SYNCS_BEFORE_RING`].
     Waiting {
         id: Uuid,
         bytes: u64,
-        slow_passes: u32,
+        slow_syncs: u32,
     },
     Active(Arc<Ring>),
 }
@@ -142,9 +142,7 @@ impl State {
     /// The id and size of the ring to create now, if any.
     fn ring_to_create(&self) -> Option<(Uuid, u64)> {
         match self.phase {
-            RingPhase::Waiting { id, bytes, slow_passes } if slow_passes >= SLOW_PASSES_BEFORE_RING => {
-                Some((id, bytes))
-            }
+            RingPhase::Waiting { id, bytes, slow_syncs } if slow_syncs >= SLOW_SYNCS_BEFORE_RING => Some((id, bytes)),
             _ => None,
         }
     }
@@ -160,17 +158,17 @@ impl DirRing {
         !matches!(self.state.lock().phase, RingPhase::Off)
     }
 
-    /// Records the duration of a segment sync that a ring could have replaced.
-    pub(crate) fn record_sync(&self, took: Duration) {
+    /// Records the duration of a pass with `count` segment syncs that a ring could have replaced.
+    pub(crate) fn record_syncs(&self, count: u32, took: Duration) {
         let mut state = self.state.lock();
-        if let RingPhase::Waiting { slow_passes, .. } = &mut state.phase
-            && *slow_passes < SLOW_PASSES_BEFORE_RING
+        if let RingPhase::Waiting { slow_syncs, .. } = &mut state.phase
+            && *slow_syncs < SLOW_SYNCS_BEFORE_RING
         {
-            *slow_passes = match took > SLOW_SYNC_THRESHOLD {
-                true => *slow_passes + 1,
-                false => slow_passes.saturating_sub(1),
+            *slow_syncs = match took > SLOW_SYNC_THRESHOLD * count {
+                true => SLOW_SYNCS_BEFORE_RING.min(*slow_syncs + count.min(SLOW_SYNCS_BEFORE_RING / 4)),
+                false => slow_syncs.saturating_sub(1),
             };
-            if *slow_passes == SLOW_PASSES_BEFORE_RING {
+            if *slow_syncs == SLOW_SYNCS_BEFORE_RING {
                 self.changed.notify_one();
             }
         }
@@ -214,7 +212,7 @@ impl Dirs {
             state.phase = RingPhase::Waiting {
                 id: Uuid::from_u128(settings.seed.as_u128() ^ dir.index as u128),
                 bytes: settings.bytes,
-                slow_passes: if settings.is_eager { SLOW_PASSES_BEFORE_RING } else { 0 },
+                slow_syncs: if settings.is_eager { SLOW_SYNCS_BEFORE_RING } else { 0 },
             };
         }
     }

@@ -2,7 +2,7 @@
 
 /// The ring saves a sync for each partition, and costs writing the bytes twice. From this many bytes per partition on, a pass syncs
 /// the segments instead.
-pub(super) const DIRECT_BYTES_PER_PARTITION: u64 = 512 << 10;
+pub(super) const DIRECT_BYTES_PER_PARTITION: u64 = 1 << 20;
 
 /// A tail is written in pieces of up to this size. Larger ones raise the latency of ring writes.
 const MAX_PIECE_BYTES: u64 = 1 << 20;
@@ -16,7 +16,7 @@ const MAX_DRAIN_DELAY_MS: u64 = 5_000;
 
 /// How many bytes a partition collects before its tail is written, so that all tails fit into half of their budget.
 pub(super) fn piece_bytes(budget: usize, partitions: usize) -> u64 {
-    storage::knob("PIECE", MAX_PIECE_BYTES).min((budget / 2 / partitions.max(1)) as u64)
+    MAX_PIECE_BYTES.min((budget / 2 / partitions.max(1)) as u64)
 }
 
 /// How long after its first frame a drain begins at the latest. With many partitions, it would otherwise keep the device busy.

@@ -122,7 +122,9 @@ impl DirRing {
     /// Reserves a frame for as many of the first entries as fit, and pins their partitions. `None` if the segments of all are to be
     /// synced instead.
     fn reserve(&self, entries: &Entries, max_pins: usize, now_ms: u64) -> Option<(Arc<Ring>, Reservation, usize)> {
-        let sizes = entries.iter().map(|(_, it)| ENTRY_HEADER_LEN as u64 + it.batches.bytes());
+        let sizes = entries
+            .iter()
+            .map(|(_, it)| ENTRY_HEADER_LEN as u64 + it.batches.bytes());
         let total = sizes.clone().reduce(|sum, bytes| sum + bytes)?;
         let mut state = self.state.lock();
         let ring = state.ring()?.clone();
@@ -133,7 +135,7 @@ impl DirRing {
             }
             (count, bytes) = (count + 1, bytes + size);
         }
-        if count == 0 || total >= entries.len() as u64 * storage::knob("DIRECT", policy::DIRECT_BYTES_PER_PARTITION) {
+        if count == 0 || total >= entries.len() as u64 * policy::DIRECT_BYTES_PER_PARTITION {
             self.counters.bypassed.fetch_add(1, Ordering::Relaxed);
             return None;
         }

@@ -4,32 +4,11 @@ use std::time::{Duration, Instant};
 
 use proptest::prelude::*;
 
-use super::{
-    FAST_PASS_THRESHOLD, FAST_PASSES_BEFORE_INLINE, FlushQueue, LINGER, MAX_PACE, MIN_IDLE_TIME, NextStep,
-    PACE_PER_PARTITION, SLOW_PASS_THRESHOLD, State, Urgency,
-};
+use super::{FlushQueue, LINGER, MAX_PACE, NextStep, PACE_PER_PARTITION, SLOW_PASS_THRESHOLD, State, Urgency};
 
 const MICROSECOND: Duration = Duration::from_micros(1);
 /// The longest time between two events of the model.
 const PAUSE: Duration = Duration::from_micros(800);
-
-/// A queue after `count` fast passes, and a time at which it counts as idle.
-fn after_fast_passes(count: i64) -> (State<u32>, Instant) {
-    let mut state = State::default();
-    let mut now = Instant::now();
-    for _ in 0..count {
-        state.push(0, Urgency::Now, now);
-        assert_eq!(state.next_step(now), NextStep::Pass(vec![0]));
-        now += MICROSECOND;
-        state.end_pass(state.running[0], true, now);
-    }
-    (state, now + MIN_IDLE_TIME)
-}
-
-/// The partitions that a waiting request would flush inline.
-fn take_inline<T>(state: &mut State<T>, now: Instant) -> Option<Vec<T>> {
-    state.can_flush_inline(now).then(|| state.begin_pass(now)).flatten()
-}
 
 #[test]
 fn unawaited_writes_linger_until_one_is_awaited() {
@@ -66,19 +45,6 @@ fn write_queued_without_wakeup_does_not_suppress_the_next_wakeup() {
 }
 
 #[test]
-fn empty_passes_do_not_count_as_fast() {
-    let (mut state, mut now) = after_fast_passes(FAST_PASSES_BEFORE_INLINE - 1);
-    for _ in 0..FAST_PASSES_BEFORE_INLINE {
-        state.push(1, Urgency::Now, now);
-        assert_eq!(state.next_step(now), NextStep::Pass(vec![1]));
-        state.end_pass(state.running[0], false, now);
-    }
-    now += MIN_IDLE_TIME;
-    state.push(1, Urgency::WhenAwaited, now);
-    assert_eq!(take_inline(&mut state, now), None);
-}
-
-#[test]
 fn second_pass_starts_only_if_the_first_is_slow() {
     let begun = Instant::now();
     let mut state = State::default();
@@ -104,58 +70,8 @@ fn passes_stop_overlapping_after_the_slow_one() {
         assert_eq!(state.next_step(at), NextStep::Pass(vec![partition]));
     }
     state.push(3, Urgency::Now, now);
-    state.end_pass(slow, true, now);
+    state.end_pass(slow);
     assert_eq!(state.next_step(now), NextStep::SleepUntil(now + SLOW_PASS_THRESHOLD));
-}
-
-#[test]
-fn waiter_flushes_inline_after_enough_fast_passes() {
-    let (mut state, now) = after_fast_passes(FAST_PASSES_BEFORE_INLINE - 1);
-    state.push(1, Urgency::WhenAwaited, now);
-    assert_eq!(take_inline(&mut state, now), None, "too few fast passes");
-    let (mut state, now) = after_fast_passes(FAST_PASSES_BEFORE_INLINE);
-    assert_eq!(take_inline(&mut state, now), None, "the queue is empty");
-    state.push(1, Urgency::WhenAwaited, now);
-    assert_eq!(
-        take_inline(&mut state, now - MICROSECOND),
-        None,
-        "the last pass was just now"
-    );
-    assert_eq!(take_inline(&mut state, now), Some(vec![1]));
-    state.push(2, Urgency::WhenAwaited, now);
-    assert_eq!(take_inline(&mut state, now + MIN_IDLE_TIME), None, "a pass is running");
-    state.end_pass(state.running[0], true, now + Duration::from_millis(5));
-    assert_eq!(
-        take_inline(&mut state, now + Duration::from_millis(6)),
-        None,
-        "the last pass was slow"
-    );
-}
-
-#[test]
-fn long_stall_disables_inline_flushes_for_many_passes() {
-    let (mut state, mut now) = after_fast_passes(4 * FAST_PASSES_BEFORE_INLINE);
-    state.push(1, Urgency::Now, now);
-    assert_eq!(state.next_step(now), NextStep::Pass(vec![1]));
-    now += 100 * FAST_PASS_THRESHOLD;
-    state.end_pass(state.running[0], true, now);
-    let mut passes = 0;
-    loop {
-        now += MIN_IDLE_TIME;
-        state.push(1, Urgency::WhenAwaited, now);
-        if take_inline(&mut state, now).is_some() {
-            break;
-        }
-        state.mark_awaited();
-        assert_eq!(state.next_step(now), NextStep::Pass(vec![1]));
-        state.end_pass(state.running[0], true, now);
-        passes += 1;
-    }
-    // The penalty of 100 quarters, minus the earlier credit, plus the threshold.
-    assert_eq!(
-        passes,
-        25 * FAST_PASSES_BEFORE_INLINE - 4 * FAST_PASSES_BEFORE_INLINE + FAST_PASSES_BEFORE_INLINE
-    );
 }
 
 #[test]
@@ -167,9 +83,9 @@ fn stopped_queue_is_drained_before_threads_exit() {
     assert_eq!(state.next_step(now), NextStep::Pass(vec![1]));
     state.push(2, Urgency::Later, now);
     assert_eq!(state.next_step(now), NextStep::SleepUntil(now + SLOW_PASS_THRESHOLD));
-    state.end_pass(state.running[0], true, now);
+    state.end_pass(state.running[0]);
     assert_eq!(state.next_step(now), NextStep::Pass(vec![2]));
-    state.end_pass(state.running[0], true, now);
+    state.end_pass(state.running[0]);
     assert_eq!(state.next_step(now), NextStep::Exit);
 }
 
@@ -234,13 +150,10 @@ enum Thread {
     Sleeping,
 }
 
-/// Models two flusher threads in [`super::FlushQueue::wait`], and a connection thread that may flush inline.
-/// `notify_one` wakes an arbitrary waiter.
+/// Models two flusher threads in [`super::FlushQueue::wait`]. `notify_one` wakes an arbitrary waiter.
 struct Model {
     state: State<Instant>,
     threads: [Thread; 2],
-    /// Until when the connection's thread is in a pass.
-    inline_until: Option<Instant>,
     now: Instant,
     pass_time: Duration,
     /// Since when a client has been waiting for the queued writes.
@@ -308,11 +221,6 @@ impl Model {
         if self.state.queued.is_empty() {
             return;
         }
-        if let Some(queued) = take_inline(&mut self.state, self.now) {
-            self.check_delays(queued);
-            self.inline_until = Some(self.now + self.pass_time);
-            return;
-        }
         self.awaited.get_or_insert(self.now);
         if self.state.expedite() {
             self.wake(first);
@@ -321,12 +229,6 @@ impl Model {
 
     /// Runs each thread until it sleeps or starts a pass.
     fn step_threads(&mut self) {
-        if let Some(until) = self.inline_until.take_if(|until| *until <= self.now) {
-            self.requeue();
-            if self.state.end_inline_pass(until - self.pass_time, true, self.now) {
-                self.wake(0);
-            }
-        }
         let is_full = self
             .threads
             .iter()
@@ -340,7 +242,7 @@ impl Model {
                         .record_sync(self.uses_ring.then_some(self.pass_time), self.now);
                     self.state.paced_until = (!self.pace.is_zero()).then(|| self.now + self.pace);
                     self.requeue();
-                    self.state.end_pass(until - self.pass_time, true, self.now);
+                    self.state.end_pass(until - self.pass_time);
                     self.threads[number] = Thread::Runnable;
                 }
                 Thread::TimedWait { until } if until <= self.now => {
@@ -379,7 +281,6 @@ proptest! {
         let mut model = Model {
             state: State::default(),
             threads: [Thread::Sleeping; 2],
-            inline_until: None,
             now,
             pass_time: Duration::from_micros(slow),
             awaited: None,
@@ -393,8 +294,7 @@ proptest! {
         };
         let mut will_hurry = false;
         for (pause, kind, first) in events {
-            // A connection that flushes inline does nothing else; other connections keep queueing.
-            if model.inline_until.is_none() && std::mem::take(&mut will_hurry) {
+            if std::mem::take(&mut will_hurry) {
                 model.expedite(first);
             }
             model.state.delay.arrived += 1;
@@ -404,7 +304,7 @@ proptest! {
                     model.awaited.get_or_insert(model.now);
                     model.state.push(model.now, Urgency::Now, model.now)
                 }
-                2 if model.inline_until.is_none() => {
+                2 => {
                     will_hurry = true;
                     model.state.push(model.now, Urgency::WhenAwaited, model.now)
                 }
@@ -418,7 +318,7 @@ proptest! {
             }
             model.run(Duration::from_micros(pause));
         }
-        if will_hurry && model.inline_until.is_none() {
+        if will_hurry {
             model.expedite(0);
         }
         model.run(LINGER + 2 * model.pass_time + model.pace + 3 * SLOW_PASS_THRESHOLD);
