@@ -23,7 +23,7 @@ const FETCH_WITHOUT_REPLICA_ID: i16 = 15;
 pub(super) enum Phase {
     /// From the last byte until dispatch: waiting for memory or earlier requests.
     Queue,
-    /// The handler on the connection's thread: checks, appends, reads from memory.
+    /// The handler on the connection's thread: checks, direct appends, reads from memory.
     Handle,
     /// Waiting for the connection's earlier requests to complete.
     HeadOfLine,

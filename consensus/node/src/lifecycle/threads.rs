@@ -92,7 +92,7 @@ impl Drop for NodeThreads {
 }
 
 /// The number of worker threads. They complete the coordinators' writes and apply records to tables. In a cluster they
-/// also append replicated batches, which is about a sixth of the CPU time of small produce requests.
+/// also append the replicated batches that cannot go to a tail.
 fn worker_count(node: &Node) -> usize {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let cores_each = if node.meta().place.is_some() { 4 } else { 8 };

@@ -236,7 +236,8 @@ impl Frame {
     }
 }
 
-/// Writes an append whose batches go from the page cache straight into `out`. If it returns `false`, `out` is unchanged.
+/// Writes an append whose batches go from the tail or the page cache straight into `out`. If it returns `false`, `out` is
+/// unchanged.
 fn write_from_cache(group: GroupId, outbound: &Outbound, head: &mut BytesMut, out: &mut BytesMut) -> bool {
     let Some(len) = outbound.fresh_len() else { return false };
     put_group(head, group);

@@ -6,7 +6,7 @@
 //! Small appends go to the [write-ahead ring](crate::store::ring) instead. Draining the ring is also a pass, and runs
 //! concurrently with the others: a partition can be in a drain and a ring write at once, but not in two segment syncs.
 //!
-//! [`super::queue`] decides when a pass starts, and on which thread.
+//! [`super::queue`] decides when a pass starts.
 
 use std::io::Write as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -8,8 +8,8 @@ use storage::log::{Fetched, LogError, LogPosition};
 use super::Partition;
 use crate::Isolation;
 
-/// Tracks recently written batches. They were validated on arrival and are read from the page cache, so fetches skip
-/// verification.
+/// Tracks recently written batches. They were validated on arrival and are read from the tail or the page cache, so
+/// fetches skip verification.
 #[derive(Debug, Default)]
 pub(super) struct RecentWrites {
     /// Batches from this offset on are recent. `next_from` replaces it at the next ageing step.

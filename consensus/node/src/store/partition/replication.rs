@@ -1,7 +1,7 @@
 //! Replication of one partition: incoming and outgoing Raft messages, and the ticks that detect a failed peer.
 //!
 //! One group never blocks another: the receiving thread puts a message in the inbox, and steps it only if the replica
-//! lock is free. Every thread rechecks the inbox after releasing that lock.
+//! lock is free. An append that only copies to the tail skips the inbox. Every thread rechecks the inbox after releasing that lock.
 
 use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut};
