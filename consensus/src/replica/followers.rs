@@ -39,6 +39,11 @@ impl Replica {
         self.core().map_or(0, |core| core.node.raft.raft_log.committed)
     }
 
+    /// Whether the log has batches that the next flush will propose.
+    pub fn has_unproposed_batches(&self) -> bool {
+        self.core().is_some_and(|core| core.unproposed.len() > 0)
+    }
+
     /// Returns each follower's lag in committed entries, or nothing if this replica is not the leader.
     pub fn lags(&self) -> Vec<(u64, u64)> {
         let lag = |it: &Follower| (it.member, self.committed_index().saturating_sub(it.matched));

@@ -28,7 +28,7 @@ pub(super) struct Unproposed {
 }
 
 impl Unproposed {
-    fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.descriptors.len() / Descriptor::LEN
     }
 }

@@ -173,7 +173,8 @@ fn pending_commit(partition: &Partition) -> Option<Pending> {
     partition.leader_epoch().filter(|_| !partition.is_idle())?;
     let replica = partition.lock_replica_unless_stuck()?;
     let committed = replica.committed_index();
-    (replica.reach()?.last_index > committed).then(|| COMMIT_STALLED.at(committed as i64))
+    let is_pending = replica.has_unproposed_batches() || replica.reach()?.last_index > committed;
+    is_pending.then(|| COMMIT_STALLED.at(committed as i64))
 }
 
 /// Whether the first local segment has expired.

@@ -92,7 +92,7 @@ impl State {
     fn next_work_ms(&self) -> Option<u64> {
         match self.ring_to_create().is_some() || !self.due_tails.is_empty() || self.drain.is_some() {
             true => Some(0),
-            false => self.drain_due_ms(),
+            false => self.drain_due_ms().into_iter().chain(self.confirm_at_ms).min(),
         }
     }
 }
@@ -137,6 +137,20 @@ impl Flusher {
     fn maintain_ring(&self) {
         if let Some(pass) = self.begin_drain() {
             self.finish_pass(pass);
+        }
+        self.confirm_last_frame();
+    }
+
+    fn confirm_last_frame(&self) {
+        let now_ms = self.context.clock.monotonic_ms();
+        let mut state = self.dir.ring.state.lock();
+        let is_due = state.confirm_at_ms.take_if(|due_ms| *due_ms <= now_ms).is_some();
+        let Some(ring) = state.ring().filter(|_| is_due && state.pins.len() > 0).cloned() else {
+            return;
+        };
+        drop(state);
+        if let Some(reservation) = ring.reserve(0) {
+            self.log_ring_failure(self.dir.track_io(|| ring.write(reservation, |_| {})));
         }
     }
 

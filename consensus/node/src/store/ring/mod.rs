@@ -108,6 +108,8 @@ struct State {
     due_tails: Vec<(AppendedRange, u64)>,
     /// Since when the ring has had something to free that no drain covers, on the monotonic clock.
     undrained_since_ms: Option<u64>,
+    /// When an empty frame is due, to record that the last frame is durable.
+    confirm_at_ms: Option<u64>,
     /// The ring's head when the last drain began.
     drained_at: u64,
     /// The drain that has begun.

@@ -14,6 +14,9 @@ pub(super) const MIN_WRITEBACK_BYTES: u64 = 256 << 10;
 pub(super) const SEGMENTS_PER_STEP: usize = 16;
 const MAX_DRAIN_DELAY_MS: u64 = 5_000;
 
+/// Corruption of the last frame looks like a torn write, so an empty frame follows it after this long.
+pub(super) const CONFIRM_DELAY_MS: u64 = 800;
+
 /// How many bytes a partition collects before its tail is written, so that all tails fit into half of their budget.
 pub(super) fn piece_bytes(budget: usize, partitions: usize) -> u64 {
     MAX_PIECE_BYTES.min((budget / 2 / partitions.max(1)) as u64)

@@ -456,6 +456,19 @@ fn corrupt_or_missing_ring_fails_startup_until_loss_is_accepted() {
 }
 
 #[test]
+fn corrupt_last_frame_fails_startup_within_a_second_of_its_write() {
+    for (elapsed_ms, is_refused) in [(0, false), (999, true)] {
+        let fixture = Fixture::new();
+        fixture.produce(0, 100);
+        *fixture.clock.0.lock() += elapsed_ms;
+        fixture.node.flusher().maintain_rings();
+        let disk = fixture.cut_power();
+        disk.flip_bit(&ring_files(&disk)[0], BLOCK as u64 + 100, 0).unwrap();
+        assert_eq!(Fixture::open(disk).is_err(), is_refused);
+    }
+}
+
+#[test]
 fn unreadable_ring_fails_startup_with_repair_advice() {
     let disk = Fixture::new().cut_power();
     disk.fail_next(Fault::ReadError, &ring_files(&disk)[0], u32::MAX);

@@ -149,6 +149,9 @@ impl DirRing {
             self.counters.refused.fetch_add(1, Ordering::Relaxed);
             return None;
         };
+        if state.confirm_at_ms.replace(now_ms + policy::CONFIRM_DELAY_MS).is_none() {
+            self.changed.notify_one();
+        }
         let piece_bytes = policy::piece_bytes(state.tail_bytes, state.pins.len());
         for (partition, RingFlush { batches, .. }) in entries {
             if let Some(piece) = state.pins.add(partition, batches, reservation.position(), piece_bytes) {

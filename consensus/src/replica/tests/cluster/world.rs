@@ -57,6 +57,7 @@ enum Event {
     Mark(u64),
     Produce(usize),
     Fault,
+    CutPower(u64),
     Open(u64),
     Reassign,
     Read,
@@ -273,9 +274,21 @@ impl World {
                     message.entries.len(),
                 ));
                 let now_ms = self.now_ms();
-                self.on_node(sent.to, |node| {
-                    let _ = node.replica().map(|replica| replica.step(sent.message, now_ms));
+                let (id, mut is_truncated) = (sent.to, false);
+                self.on_node(id, |node| {
+                    let Some(replica) = node.replica() else { return };
+                    let last = (
+                        replica.reader().latest_epoch().unwrap_or(0),
+                        replica.reader().end_offset(),
+                    );
+                    let _ = replica.step(sent.message, now_ms);
+                    is_truncated = replica.reader().end_offset_for_epoch(last.0).1 < last.1;
                 });
+                // The ring then has two batches for one index.
+                if is_truncated && self.nodes[id as usize - 1].ring.is_some() && self.random.chance(50) {
+                    let delay = self.random.between(5, 40);
+                    self.schedule(self.now + delay, Event::CutPower(id));
+                }
             }
             Event::Flush(id) => {
                 let next = self.random.between(1, 12);
@@ -302,6 +315,11 @@ impl World {
                 self.schedule(self.now + next, Event::Fault);
                 self.inject_fault();
             }
+            Event::CutPower(id) if self.faults.disks => {
+                self.count("power cuts after a truncation", 1);
+                self.take_down(id, Node::cut_power);
+            }
+            Event::CutPower(_) => {}
             Event::Open(id) => self.open(id),
             Event::Reassign => {
                 self.schedule(self.now + 50, Event::Reassign);
