@@ -163,7 +163,7 @@ async fn staged_requests_get_the_responses_of_direct_ones() {
         ("plain", VERSION, ("other", 0, small()), true, 0),
         ("LogAppendTime", VERSION, ("stamped", 0, small()), true, 0),
         ("zstd", VERSION, ("other", 0, of(Codec::Zstd, 1)), true, 0),
-        ("large", VERSION, ("other", 0, of(Codec::None, 300 << 10)), true, 0),
+        ("large", VERSION, ("other", 0, of(Codec::None, 300 << 10)), false, 0),
         ("idempotent", VERSION, ("stamped", 0, idempotent(0)), true, 0),
         ("duplicate", VERSION, ("stamped", 0, idempotent(0)), true, 0),
         ("gap", VERSION, ("stamped", 0, idempotent(5)), true, 45),
