@@ -109,22 +109,22 @@ caught! {
     in_a_cluster:
     catches_ack_before_sync_in_a_cluster: AckBeforeSync in 1,
     catches_unreplicated_delete_records: DeletionKeptToItself in 1,
-    catches_replica_change_before_journaled_commit: ReplicaChangesNotJournaled in 42,
+    catches_replica_change_before_journaled_commit: ReplicaChangesNotJournaled in 17,
     catches_removed_leader_not_stepping_down: LeaderOutsideItsMembers in 1,
     catches_early_removal_of_old_replicas: TargetDropsMembers in 1,
     catches_install_before_sync: InstallBeforeSync in 3,
     catches_decision_on_truncated_metadata: DecidedOnLostRecords in 2,
-    catches_vote_after_losing_entries: LossForgotten in 140,
-    catches_unchanged_term_after_losing_entries: LossNotReportedToLeader in 35,
-    catches_recreated_replica_keeping_old_log: SuccessorKeepsLog in 33,
+    catches_vote_after_losing_entries: LossForgotten in 51,
+    catches_unchanged_term_after_losing_entries: LossNotReportedToLeader in 8,
+    catches_recreated_replica_keeping_old_log: SuccessorKeepsLog in 44,
     catches_producer_state_lost_at_failover: DedupeLostAtFailover in 0,
-    catches_vote_lost_in_snapshot_install: InstallDropsVote in 2,
+    catches_vote_lost_in_snapshot_install: InstallDropsVote in 1,
     catches_membership_change_without_journaled_commit: MembershipWithoutCommit in 8,
-    catches_lowered_commit_index: CommitTakenBack in 69,
-    catches_member_id_reused: MemberIdReused in 1,
-    catches_ack_of_overwritten_batch: WaiterByOffset in 90,
+    catches_lowered_commit_index: CommitTakenBack in 3,
+    catches_member_id_reused: MemberIdReused in 3,
+    catches_ack_of_overwritten_batch: WaiterByOffset in 1,
     catches_partial_install: PartialInstall in 3,
-    catches_vote_from_empty_disk: EmptyDiskVotes in 2,
+    catches_vote_from_empty_disk: EmptyDiskVotes in 23,
 }
 
 caught! {
@@ -134,46 +134,46 @@ caught! {
 
 caught! {
     with_tie_breakers:
-    catches_ack_before_sync_with_tie_breakers: AckBeforeSync in 7,
+    catches_ack_before_sync_with_tie_breakers: AckBeforeSync in 23,
 }
 
 caught! {
     with_snapshots:
-    catches_trimmed_before_snapshot_is_synced: TrimmedBeforeSnapshotIsSynced in 87,
+    catches_trimmed_before_snapshot_is_synced: TrimmedBeforeSnapshotIsSynced in 211,
     catches_snapshot_loses_deletions: SnapshotLosesDeletions in 3,
 }
 
 caught! {
     with_transactions:
     catches_late_end_txn_ending_next_transaction: LateEndHitsNext in 5,
-    catches_commit_acknowledged_after_abort: AbortTakenForRepeat in 6,
+    catches_commit_acknowledged_after_abort: AbortTakenForRepeat in 2,
     catches_markers_not_resumed: MarkersNotResumed in 0,
     catches_ignored_marker_failure: FailedMarkerCounts in 1,
     catches_markers_with_next_producer_id: MarkersNameNextId in 1,
     catches_init_without_epoch_bump: SuccessorSharesEpoch in 1,
     catches_init_with_transaction_still_open: SuccessorLeavesOpen in 4,
     catches_add_partitions_replacing_list: AddForgetsPartitions in 0,
-    catches_verification_of_unlisted_partition: UnlistedPartitionVerified in 2,
+    catches_verification_of_unlisted_partition: UnlistedPartitionVerified in 1,
     catches_timeout_without_epoch_bump: TimeOutKeepsEpoch in 6,
     catches_loaded_transaction_without_timeout: LoadedNeverTimesOut in 1,
     catches_aborted_offsets_applied: AbortedOffsetsCount in 1,
-    catches_checkpoint_without_pending_offsets: PendingNotInCheckpoint in 6,
-    catches_pending_offsets_treated_as_stable: PendingTakenForStable in 3,
-    catches_verification_guard_valid_after_marker: GuardOutlivesMarker in 21,
-    catches_compaction_by_aborted_record: AbortedRecordMapped in 1,
-    catches_marker_dropped_early: MarkerDroppedEarly in 25,
+    catches_checkpoint_without_pending_offsets: PendingNotInCheckpoint in 5,
+    catches_pending_offsets_treated_as_stable: PendingTakenForStable in 1,
+    catches_verification_guard_valid_after_marker: GuardOutlivesMarker in 28,
+    catches_compaction_by_aborted_record: AbortedRecordMapped in 2,
+    catches_marker_dropped_early: MarkerDroppedEarly in 39,
 }
 
 caught! {
     with_transactions, ServiceBug:
-    catches_marker_acknowledged_before_commit: MarkerAcknowledgedBeforeCommit in 33,
+    catches_marker_acknowledged_before_commit: MarkerAcknowledgedBeforeCommit in 38,
     catches_remote_marker_error_ignored: RemoteMarkerErrorIgnored in 3,
-    catches_remote_verification_error_ignored: RemoteVerificationErrorIgnored in 0,
+    catches_remote_verification_error_ignored: RemoteVerificationErrorIgnored in 1,
 }
 
 caught! {
     with_two_rings:
-    catches_second_ring_not_replayed: SecondaryRingNotReplayed in 271,
+    catches_second_ring_not_replayed: SecondaryRingNotReplayed in 47,
 }
 
 caught! {
@@ -181,8 +181,8 @@ caught! {
     catches_upload_before_leader_commits: RemoteRoundBeforeEstablished in 59,
     catches_remote_upload_above_watermark: RemoteUploadAboveWatermark in 1,
     catches_remote_upload_of_open_transaction: RemoteUploadOfOpenTransaction in 1,
-    catches_ignored_upload_failure: RemoteFailedPutCounts in 42,
-    catches_remote_manifest_before_segments: RemoteManifestBeforeSegments in 1,
+    catches_ignored_upload_failure: RemoteFailedPutCounts in 4,
+    catches_remote_manifest_before_segments: RemoteManifestBeforeSegments in 12,
     catches_remote_name_without_round: RemoteNameWithoutRound in 0,
     catches_remote_aborts_by_marker_only: RemoteAbortsByMarkerOnly in 1,
     catches_remote_pointer_in_later_epoch: RemotePointerInLaterEpoch in 60,
@@ -196,10 +196,10 @@ caught! {
     catches_remote_removal_by_base_offset: RemoteRemovalByBaseOffset in 1,
     catches_remote_retention_by_config: RemoteRetentionByConfig in 1,
     catches_remote_size_counted_twice: RemoteSizeCountedTwice in 4,
-    catches_remote_pointer_not_journaled: RemotePointerNotJournaled in 21,
-    catches_remote_install_without_pointer: RemoteInstallWithoutPointer in 1,
+    catches_remote_pointer_not_journaled: RemotePointerNotJournaled in 36,
+    catches_remote_install_without_pointer: RemoteInstallWithoutPointer in 5,
     catches_remote_gap_ignored: RemoteGapIgnored in 9,
-    catches_remote_error_as_out_of_range: RemoteErrorAsOutOfRange in 2,
+    catches_remote_error_as_out_of_range: RemoteErrorAsOutOfRange in 0,
     catches_remote_cleaner_above_end: RemoteCleanerAboveEnd in 33,
     catches_remote_first_upload_partial: RemoteFirstUploadPartial in 58,
     catches_remote_cleaned_read_locally: RemoteCleanedReadLocally in 0,
