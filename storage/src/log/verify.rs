@@ -39,6 +39,8 @@ pub struct Verified {
     pub next_offset: i64,
     /// The first corruption, at which verification stopped.
     pub damage: Option<Corruption>,
+    /// The corruption is in a batch above the synced mark, so the next startup replaces it if the write-ahead ring has it.
+    pub is_damage_unsynced: bool,
     /// Invalid data above the synced mark, which the next startup truncates. Verification stopped there. Set only by
     /// [`verify_journaled`].
     pub torn_tail: Option<Corruption>,
@@ -240,7 +242,10 @@ impl Verifier<'_> {
         let offset = self.report.next_offset;
         match self.journaled.is_some_and(|j| j.is_torn_tail(offset, ends_mid_batch)) {
             true => self.report.torn_tail = bad,
-            false => self.report.damage = bad,
+            false => {
+                self.report.damage = bad;
+                self.report.is_damage_unsynced = self.journaled.is_some_and(|j| j.is_unsynced(offset));
+            }
         }
     }
 }

@@ -59,7 +59,13 @@ fn repair_all(target: &LockedDataDir) -> Result<(), String> {
         };
         let state = journal.group(group).unwrap_or_default();
         let ring = rings.batches(group);
-        replay_ring(&partition.files, &state, stopped.stop, &ring).map_err(|error| error.to_string())?;
+        let cut = replay_ring(&partition.files, &state, stopped.stop, &ring).map_err(|error| error.to_string())?;
+        if cut > 0 {
+            let name = &partition.name;
+            print_line(&format!(
+                "{name}: truncated {cut} bytes that were never synced, and replayed the write-ahead ring"
+            ));
+        }
         let Some(mut plan) = plan_repair(&partition.files, &state, &ring)? else {
             continue;
         };
@@ -143,10 +149,11 @@ fn plan_for_metadata(
     Ok(plan)
 }
 
-/// Replays the write-ahead ring as startup would. A torn tail is not corruption if the ring has its batches.
-fn replay_ring(files: &LogFiles, group: &GroupState, stop: StopKind, ring: &RingBatches) -> Result<(), LogError> {
+/// Replays the write-ahead ring as startup would. A torn tail is not corruption if the ring has its batches. Returns how many
+/// bytes were truncated.
+fn replay_ring(files: &LogFiles, group: &GroupState, stop: StopKind, ring: &RingBatches) -> Result<u64, LogError> {
     if ring.end_offset().is_none() || group.is_installing {
-        return Ok(());
+        return Ok(0);
     }
     let recovery = Recovery {
         files: files.clone(),
@@ -157,7 +164,8 @@ fn replay_ring(files: &LogFiles, group: &GroupState, stop: StopKind, ring: &Ring
         is_filesystem_synced: false,
     };
     match recovery.run_with(ring) {
-        Ok(_) | Err(LogError::Damaged(_)) => Ok(()),
+        Ok(recovered) => Ok(recovered.cut_bytes),
+        Err(LogError::Damaged(_)) => Ok(0),
         Err(error) => Err(error),
     }
 }

@@ -1,11 +1,14 @@
 //! Verifies and repairs the write-ahead rings left by an unclean shutdown.
 
-use node::{StoppedRing, read_rings};
+use std::path::Path;
+
+use node::{StoppedRing, is_partition_name, read_rings};
 use storage::disk::is_lost;
 use storage::journal::GroupId;
 use storage::log::StopKind;
-use storage::ring::RingBatches;
+use storage::ring::{RingBatches, RingName};
 
+use super::file_name;
 use super::target::LockedDataDir;
 use super::verify::print_line;
 
@@ -101,6 +104,22 @@ impl WriteAheadRings {
         }
         Ok(!damaged.is_empty())
     }
+}
+
+/// A note for a command that reads only the segments at `path`, if that is a partition or segment whose log directory has a ring.
+pub(super) fn unread_ring_note(path: &Path) -> Option<String> {
+    let path = std::path::absolute(path).ok()?;
+    let is_segment = path.is_file() && path.extension().is_some_and(|it| it == "log");
+    let partition = if is_segment { path.parent()? } else { &path };
+    let dir = partition
+        .parent()
+        .filter(|_| is_partition_name(&file_name(partition)))?;
+    let mut files = std::fs::read_dir(dir).ok()?.filter_map(|it| Some(it.ok()?.path()));
+    let ring = files.find(|it| RingName::parse(&file_name(it)).is_some())?;
+    Some(format!(
+        "the newest records may be only in the write-ahead ring; `weir log dump {}` shows them",
+        ring.display()
+    ))
 }
 
 /// The advice for a ring that startup rejects.

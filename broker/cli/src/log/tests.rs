@@ -16,9 +16,9 @@ use uuid::Uuid;
 use weir_config::{BrokerConfig, Settings};
 use weir_settings::{ConfiguredTopics, metadata_partition};
 
-use super::rings::WriteAheadRings;
+use super::rings::{WriteAheadRings, unread_ring_note};
 use super::target::LockedDataDir;
-use super::verify::Report;
+use super::verify::{Report, verify_log};
 use super::{KeyArgs, RepairArgs, repair as repairing};
 use crate::output::OutputArgs;
 
@@ -29,7 +29,7 @@ fn data_dir() -> tempfile::TempDir {
     data_dir_after(StopKind::Clean)
 }
 
-/// Creates that directory after a clean shutdown, or after a power failure that left the batches only in the
+/// Creates that directory after a clean shutdown, or after a kill or power failure that left batches only in the
 /// write-ahead ring.
 fn data_dir_after(stop: StopKind) -> tempfile::TempDir {
     let disk = SimulatedDisk::new(1);
@@ -69,7 +69,8 @@ fn data_dir_after(stop: StopKind) -> tempfile::TempDir {
     }
     match stop {
         StopKind::Clean => node.stop(),
-        _ => disk.crash(CrashOptions {
+        StopKind::Killed => disk.kill(false),
+        StopKind::Rebooted => disk.crash(CrashOptions {
             data: Keep::Nothing,
             names: Keep::Nothing,
         }),
@@ -319,6 +320,32 @@ fn invalid_producer_snapshot_is_only_a_note() {
         "{said}"
     );
     verify(dir.path()).unwrap();
+}
+
+#[test]
+fn unsynced_corruption_after_a_kill_is_only_a_note_if_the_ring_has_the_batch() {
+    let dir = data_dir_after(StopKind::Killed);
+    flip_bit(&dir.path().join("t-0/00000000000000000000.log"), 100);
+    let target = LockedDataDir::open(&dir.path().join("t-0"), &KeyArgs::default()).unwrap();
+    // The copy has another boot id.
+    let mut journal = target.journal().unwrap().unwrap();
+    journal.stop = StopKind::Killed;
+    let (partitions, _) = target.partitions(Some(&journal)).unwrap();
+    let verify_with = |rings| verify_log(&target, &partitions[0], Some(&journal), &rings);
+    assert!(verify_with(WriteAheadRings::default()).damage.is_some());
+    let log = verify_with(WriteAheadRings::read(&target, journal.stop).unwrap());
+    assert_eq!((log.damage, log.notes.len()), (None, 2), "{:?}", log.notes);
+}
+
+#[test]
+fn reading_only_segments_points_to_the_ring() {
+    for (stop, has_ring) in [(StopKind::Clean, false), (StopKind::Killed, true)] {
+        let dir = data_dir_after(stop);
+        let segment = dir.path().join("t-0/00000000000000000000.log");
+        assert_eq!(verify_output(&segment).contains(".ring` shows them"), has_ring);
+        assert_eq!(unread_ring_note(&dir.path().join("t-0")).is_some(), has_ring);
+        assert_eq!(unread_ring_note(dir.path()), None);
+    }
 }
 
 #[test]

@@ -171,7 +171,7 @@ impl Report {
     }
 }
 
-fn verify_log(
+pub(super) fn verify_log(
     target: &LockedDataDir,
     partition: &Partition,
     journal: Option<&StoppedJournal>,
@@ -184,7 +184,7 @@ fn verify_log(
             ..VerifiedLog::default()
         };
     }
-    let verified = match target.verify(partition, journal) {
+    let mut verified = match target.verify(partition, journal) {
         Ok(verified) => verified,
         Err(error) => {
             let is_inconclusive = error.may_be_transient();
@@ -196,7 +196,11 @@ fn verify_log(
             };
         }
     };
-    let mut notes = Vec::new();
+    let (mut notes, end) = (Vec::new(), verified.next_offset);
+    let is_in_ring = |group| rings.batches(group).continuation_of(end) > end;
+    if verified.is_damage_unsynced && partition.raft_group_id().is_some_and(is_in_ring) {
+        verified.torn_tail = verified.damage.take();
+    }
     if let Some(reason) = &partition.topic_id_error {
         notes.push(format!("its partition.metadata cannot be read: {reason}"));
     }
@@ -211,7 +215,7 @@ fn verify_log(
         notes.push(format!("{tail}: never synced; the next start truncates it"));
     }
     if let Some(group) = partition.raft_group_id() {
-        notes.extend(rings.describe_replay(group, verified.next_offset));
+        notes.extend(rings.describe_replay(group, end));
     }
     if partition.has_topic_id_mismatch() {
         notes

@@ -15,6 +15,7 @@ use storage::record_batch::{BatchHeader, Records, verify_crc};
 use storage::time_index::{ENTRY_SIZE as TIME_ENTRY, TimeIndexView};
 
 use super::file_name;
+use super::rings::unread_ring_note;
 use super::segment_file::{Entry, SegmentFile, trim_padding};
 use super::verify::{Report, VerifiedLog};
 use client::MAX_DECOMPRESSED_BYTES;
@@ -50,7 +51,9 @@ pub(super) fn is_standalone_log(path: &Path) -> bool {
 pub(super) fn verify(path: &Path) -> Result<Report, String> {
     let mut report = Report::default();
     if path.is_file() {
-        report.add_log(&path.display().to_string(), verify_segments(&[path.to_owned()], true));
+        let mut summary = verify_segments(&[path.to_owned()], true);
+        summary.log.notes.extend(unread_ring_note(path));
+        report.add_log(&path.display().to_string(), summary);
         return Ok(report);
     }
     if !segments(path).is_empty() {

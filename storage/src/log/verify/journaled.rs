@@ -74,15 +74,14 @@ impl JournaledState<'_> {
     /// Whether invalid data at `offset` is a torn tail: any unsynced data after a power loss, or a partial last write
     /// after a kill.
     pub(super) fn is_torn_tail(&self, offset: i64, ends_mid_batch: bool) -> bool {
+        self.is_unsynced(offset) && (self.stop == StopKind::Rebooted || ends_mid_batch)
+    }
+
+    pub(super) fn is_unsynced(&self, offset: i64) -> bool {
         let synced = self
             .nonempty_synced_mark()
             .map_or(raft_start(self.group), |mark| mark.next_offset);
-        offset >= synced
-            && match self.stop {
-                StopKind::Clean => false,
-                StopKind::Killed => ends_mid_batch,
-                StopKind::Rebooted => true,
-            }
+        offset >= synced && self.stop != StopKind::Clean
     }
 }
 

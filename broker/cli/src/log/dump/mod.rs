@@ -28,6 +28,7 @@ use storage::time_index::{ENTRY_SIZE as TIME_ENTRY, TimeIndexView};
 use uuid::Uuid;
 
 use super::KeyArgs;
+use super::rings::unread_ring_note;
 use super::segment_file::{Entry, SegmentFile, trim_padding};
 use crate::error::{ToolError, failed};
 use crate::log::file_name;
@@ -90,6 +91,9 @@ pub(super) fn run_dump(args: &DumpArgs) -> Result<(), ToolError> {
         dump.dump_path(path)?;
     }
     dump.output.flush().map_err(ToolError::from_output)?;
+    if let Some(note) = args.paths.iter().find_map(|path| unread_ring_note(path)) {
+        eprintln!("weir: {note}");
+    }
     ToolError::fail_silently_if(dump.has_problem)
 }
 
