@@ -30,6 +30,11 @@ impl Replica {
         matches!(&self.state, State::Up(core) if core.needs_flush())
     }
 
+    /// Whether the tail that the last flush could not write is still unwritten.
+    pub fn has_refused_tail(&self) -> bool {
+        self.core().is_some_and(Core::has_refused_tail)
+    }
+
     /// Takes the pending sync work, if any. With `checkpoint`, the log's derived files are written out too.
     pub fn take_flush(&mut self, checkpoint: bool) -> Option<ReplicaFlush> {
         self.with_core(|core| Ok(core.take_flush(checkpoint))).ok().flatten()
@@ -140,7 +145,6 @@ impl Core {
         (self.node.store().log.is_dirty() && !self.is_all_in_ring()) || self.waits_for_sync()
     }
 
-    /// Whether the tail that the last flush could not write is still unwritten.
     pub(super) fn has_refused_tail(&self) -> bool {
         self.is_tail_refused && self.node.store().log.has_tail()
     }

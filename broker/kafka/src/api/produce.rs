@@ -274,6 +274,9 @@ fn respond_after_commit(header: RequestHeader, job: ProduceJob, deadline: Instan
                 Ok(Committed::Unknown) if written.leader_epoch().is_some() && written.lacks_replicas() => {
                     result.error_code = ResponseError::NotEnoughReplicasAfterAppend.code();
                 }
+                Ok(Committed::Unknown) if written.waits_for_disk() => {
+                    *result = rejection_response(result.index, ResponseError::KafkaStorageError, None)
+                }
                 // The batch is in the log, so keep its offset, as in Kafka. A new leader may still commit it.
                 Ok(Committed::Unknown) | Err(_) => result.error_code = ResponseError::RequestTimedOut.code(),
             }

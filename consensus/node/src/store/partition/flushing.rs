@@ -6,7 +6,7 @@ use consensus::{Durability, Replica, ReplicaError, ReplicaFlush, RingFlush, Role
 use storage::log::{Log, LogError};
 use storage::planted::Bug;
 
-use super::{NOT_NEWLY_CREATED, Partition, ReplicaGuard};
+use super::{NOT_NEWLY_CREATED, Partition, ReplicaGuard, Waiters};
 use crate::base::clock::TICK_MS;
 use crate::store::flush::Urgency;
 
@@ -119,12 +119,22 @@ impl Partition {
                 || replica.synced_end().map(|it| it.offset) >= replica.durable_end().map(|it| it.offset),
             "{self} has nothing to flush, but some of its batches are durable only in the ring"
         );
+        self.is_flush_refused
+            .store(replica.has_refused_tail(), Ordering::SeqCst);
         // `take_flush` also runs the Raft work that appends deferred, which may have failed.
-        if flush.is_none() && replica.role() == Role::Down {
-            drop(replica);
+        let has_failed = flush.is_none() && replica.role() == Role::Down;
+        drop(replica);
+        if has_failed {
             self.announce_failure();
+        } else if self.waits_for_disk() {
+            self.update_waiters(Waiters::complete_unknown);
         }
         flush
+    }
+
+    /// Whether appended batches cannot commit until the disk accepts writes again. Followers would commit them without it.
+    pub fn waits_for_disk(&self) -> bool {
+        self.is_flush_refused.load(Ordering::SeqCst) && self.reader.refuses_writes() && !self.may_be_replicated()
     }
 
     pub(crate) fn on_flushed(&self, flush: &ReplicaFlush, result: Result<(), &LogError>) {

@@ -93,6 +93,8 @@ pub struct Partition {
     is_syncing_segments: AtomicBool,
     /// The next flush must sync the segments instead of using the write-ahead ring.
     wants_segment_sync: AtomicBool,
+    /// The last flush of the segments could not write the tail.
+    is_flush_refused: AtomicBool,
     /// The high watermark last reported to the waiters and the subscriber.
     announced: AtomicI64,
     /// The partition is queued to have its progress written to the journal.
@@ -164,6 +166,7 @@ impl Partition {
             flush_again: AtomicBool::new(false),
             is_syncing_segments: AtomicBool::new(false),
             wants_segment_sync: AtomicBool::new(false),
+            is_flush_refused: AtomicBool::new(false),
             announced,
             mark_pending: AtomicBool::new(false),
             flush_scheduled: AtomicBool::new(false),

@@ -40,6 +40,8 @@ impl Partition {
             self.update_waiters(Waiters::fail);
         } else if self.commit_status(end) != CommitStatus::Open {
             self.update_waiters(|waiters| waiters.complete_up_to(end.offset, |end| self.commit_status(end)));
+        } else if self.waits_for_disk() {
+            self.update_waiters(Waiters::complete_unknown);
         }
     }
 

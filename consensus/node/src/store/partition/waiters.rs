@@ -1,7 +1,7 @@
 //! Waiters on a partition's high watermark: produce requests for their batch, and fetches for new data.
 //!
 //! Invariant: a waiter is notified exactly once: when the watermark passes its batch's offset, or when the partition
-//! goes out of service or loses leadership.
+//! goes out of service, loses leadership or cannot write its tail.
 
 use std::collections::binary_heap::{BinaryHeap, PeekMut};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ pub enum Committed {
     Never,
     /// Another leader's batch replaced it.
     Overwritten,
-    /// Leadership was lost, or too few replicas are in sync. The batch may or may not be committed.
+    /// Leadership was lost, too few replicas are in sync, or the disk refuses the batch for now. It may or may not be committed.
     Unknown,
 }
 
@@ -123,7 +123,7 @@ impl Waiters {
         self.wake_fetches();
     }
 
-    /// Completes all waiters with an unknown outcome, because the next leader decides whether their batches commit.
+    /// Completes all waiters with an unknown outcome, because their batches may still commit.
     pub(crate) fn complete_unknown(&mut self) {
         for waiter in self.produces.drain() {
             waiter.notify(Committed::Unknown);

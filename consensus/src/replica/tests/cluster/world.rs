@@ -282,7 +282,7 @@ impl World {
                         replica.reader().end_offset(),
                     );
                     let _ = replica.step(sent.message, now_ms);
-                    is_truncated = replica.reader().end_offset_for_epoch(last.0).1 < last.1;
+                    is_truncated = (0..last.1).contains(&replica.reader().end_offset_for_epoch(last.0).1);
                 });
                 // The ring then has two batches for one index.
                 if is_truncated && self.nodes[id as usize - 1].ring.is_some() && self.random.chance(50) {

@@ -69,6 +69,19 @@ fn batch_that_is_too_large_for_the_ring_waits_for_disk_space() {
 }
 
 #[test]
+fn producer_does_not_wait_for_a_batch_that_the_disk_refuses() {
+    let fixture = Fixture::new();
+    fixture.produce(0, 100);
+    leave_free(&fixture.disk, FREE_BYTES);
+    let end = fixture.append(0, 5 * BLOCK).unwrap();
+    let early = fixture.partition(0).committed(end);
+    fixture.run_until_idle();
+    for mut waiter in [early, fixture.partition(0).committed(end)] {
+        assert_eq!(waiter.try_recv(), Ok(crate::Committed::Unknown));
+    }
+}
+
+#[test]
 fn topic_with_an_unwritable_tail_can_be_deleted() {
     let fixture = with_unwritable_tail();
     let topic_id = fixture.partition(0).id.topic_id;
