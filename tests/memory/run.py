@@ -6,7 +6,6 @@ the kernel can reclaim the mapped segments.
 """
 
 import contextlib
-import http.client
 import json
 import re
 import socket
@@ -19,6 +18,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from http.client import HTTPConnection
 from itertools import islice
 from pathlib import Path
 
@@ -88,8 +88,11 @@ class Broker:
         assert done.returncode == 0, f"{command}: {done.stderr}"
         return done.returncode
 
+    def connect_http(self) -> HTTPConnection:
+        return HTTPConnection("127.0.0.1", self.port, timeout=TIMEOUT)
+
     def http(self, method: str, path: str, body: str = "", pause: float = 0) -> int:
-        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=TIMEOUT)) as connection:
+        with contextlib.closing(self.connect_http()) as connection:
             connection.request(method, path, body)
             time.sleep(pause)
             response = connection.getresponse()
@@ -192,11 +195,17 @@ def redis() -> None:
 
 
 def multi_get() -> None:
-    with serve(300) as broker:
+    with serve(200) as broker:
         broker.await_ready()
         assert broker.http("PUT", "/kv/t/k", json.dumps({"v": VALUE[:200_000]})) == 200
-        get = partial(broker.http, "POST", "/kv/t", json.dumps({"get": ["k"] * 25}), pause=1)
-        assert set(at_once(*[get] * 100)) == {200}
+        keys = json.dumps({"get": ["k"] * 25})
+        assert set(at_once(*[partial(broker.http, "POST", "/kv/t", keys, pause=1)] * 100)) == {200}
+        # Connections that stay open keep nothing of their responses.
+        with contextlib.ExitStack() as idle:
+            for _ in range(80):
+                connection = idle.enter_context(contextlib.closing(broker.connect_http()))
+                connection.request("POST", "/kv/t", keys)
+                assert len(connection.getresponse().read()) > 25 * 200_000
 
 
 def forwarding() -> None:
@@ -221,7 +230,7 @@ def streams() -> None:
         before, queries = broker.now, ["all", "watch&current"]
 
         def read(query: str) -> None:
-            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", broker.port, timeout=TIMEOUT)) as connection:
+            with contextlib.closing(broker.connect_http()) as connection:
                 connection.request("GET", f"/kv/t?{query}")
                 large = (line.removeprefix(b"data: ") for line in connection.getresponse() if len(line) > 900_000)
                 assert [json.loads(line)["key"] for line in islice(large, rows)] == [str(n) for n in range(rows)]

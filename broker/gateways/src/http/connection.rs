@@ -26,7 +26,8 @@ const MIN_RESERVATION_BYTES: usize = 256 << 10;
 /// How much of an oversized body is drained before the error is sent.
 const MAX_DISCARD_BYTES: usize = 64 << 20;
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
-/// Responses are passed to hyper in chunks of this size, so that unread bytes stay charged.
+/// Responses are passed to hyper in chunks of this size, so that unread bytes stay charged. It copies each into a buffer that never
+/// shrinks.
 pub(super) const CHUNK_BYTES: usize = 64 << 10;
 /// While others wait for the memory that a client holds, its timeout for reading is divided by this.
 const CONTENDED_TIMEOUT_DIVISOR: u32 = 15;

@@ -14,6 +14,7 @@ use table_api::{ApiError, Operation, Reply, Request, Table};
 use weir_network::authentication::Caller;
 use weir_network::connection::budget::Held;
 
+use super::connection::CHUNK_BYTES;
 use super::{ClientConnection, response};
 use crate::service::{RequestContext, Result, TableService, offload_if_large, unexpected_reply};
 
@@ -41,21 +42,22 @@ impl MultiGet {
         self.table.indexes.clear();
         let text = self.encode(first, true).await?;
         let share = self.client.charge_response_memory(text.len());
-        // The connection asks for a chunk after it has sent the previous one, which is charged until then.
-        let chunks = stream::try_unfold((self, Some(text), share), |(mut get, text, mut share)| async move {
-            let text = match text {
-                Some(text) => text,
-                None if get.keys.is_empty() => return Ok(None),
-                None => {
-                    share.set(0);
-                    let text = get.next_chunk().await;
-                    text.map_err(|error| io::Error::other(error.reason().to_owned()))?
+        let pieces = stream::try_unfold((self, text, share), |(mut get, mut text, mut share)| async move {
+            if text.is_empty() {
+                // Even an empty slice keeps the whole chunk alive.
+                drop(text);
+                share.set(0);
+                if get.keys.is_empty() {
+                    return Ok(None);
                 }
-            };
-            share.set(text.len() as u64);
-            io::Result::Ok(Some((text, (get, None, share))))
+                let next = get.next_chunk().await;
+                text = next.map_err(|error| io::Error::other(error.reason().to_owned()))?;
+                share.set(text.len() as u64);
+            }
+            let piece = text.split_to(text.len().min(CHUNK_BYTES));
+            io::Result::Ok(Some((piece, (get, text, share))))
         });
-        Ok(response::json(Body::from_stream(chunks)))
+        Ok(response::json(Body::from_stream(pieces)))
     }
 
     async fn next_chunk(&mut self) -> Result<Bytes> {
