@@ -7,14 +7,18 @@
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 use std::ffi::c_long;
+use std::ptr::null_mut;
 use std::sync::LazyLock;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use libmimalloc_sys::{mi_arenas_purge, mi_collect, mi_option_arena_purge_min_size, mi_option_set_default};
+use libmimalloc_sys::{
+    mi_arenas_purge, mi_collect, mi_option_arena_purge_min_size, mi_option_set_default, mi_process_info,
+};
 use mimalloc::MiMalloc;
+use storage::memory::Budget;
 
-/// How often free pages return to the OS. mimalloc checks its own purge delay only every 10,000 slow allocations, so a few
+/// How often the heap's growth is checked. mimalloc checks its own purge delay only every 10,000 slow allocations, so a few
 /// large requests could leave 100 MB of freed buffers resident.
 const PURGE_INTERVAL_MS: u64 = 20;
 /// The smallest free range that returns to the OS. The default of 2 MiB keeps huge pages whole, but the broker disables those.
@@ -67,15 +71,30 @@ impl Allocator {
     }
 }
 
-/// Free pages belong to no thread, so only the first caller in each interval purges them.
+/// Returns free pages to the OS if the heap has grown by more than the buffers of all requests can take. Those are needed again at
+/// once, and faulting them in costs more than the copy into them. Free pages belong to no thread, so one caller per interval checks.
 fn purge_if_due(now: Instant) {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     static LAST_INTERVAL: AtomicU64 = AtomicU64::new(0);
+    static LOWEST_SINCE_PURGE: AtomicUsize = AtomicUsize::new(0);
     let interval = now.saturating_duration_since(*START).as_millis() as u64 / PURGE_INTERVAL_MS;
-    if LAST_INTERVAL.load(Relaxed) < interval && LAST_INTERVAL.fetch_max(interval, Relaxed) < interval {
+    if LAST_INTERVAL.load(Relaxed) >= interval || LAST_INTERVAL.fetch_max(interval, Relaxed) >= interval {
+        return;
+    }
+    let bytes = heap_bytes();
+    if bytes.saturating_sub(LOWEST_SINCE_PURGE.fetch_min(bytes, Relaxed)) >= Budget::Requests.bytes() {
         // SAFETY: the call has no preconditions, and this thread is not inside mimalloc.
         unsafe { mi_arenas_purge() };
+        LOWEST_SINCE_PURGE.store(heap_bytes(), Relaxed);
     }
+}
+
+/// The size of all pages that are in use, or have been since they last returned to the OS.
+fn heap_bytes() -> usize {
+    let (mut committed, skip) = (0, null_mut());
+    // SAFETY: mimalloc writes only through the pointers that are not null.
+    unsafe { mi_process_info(skip, skip, skip, skip, skip, &raw mut committed, skip, skip) };
+    committed
 }
 
 // SAFETY: each method passes its arguments to mimalloc unchanged, and a collection frees no block that is in use.

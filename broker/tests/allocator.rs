@@ -54,16 +54,38 @@ fn thread_returns_the_memory_of_block_sizes_that_it_no_longer_uses() {
     assert!(after <= before + 10, "{before} MiB grew to {after} MiB");
 }
 
+/// A thread's first allocation does not collect its heap.
+fn allocate_later_without_collection() {
+    std::thread::spawn(allocate_later).join().unwrap();
+}
+
 #[test]
-fn freed_blocks_between_live_ones_return_to_the_os_without_a_collection() {
+fn freed_blocks_between_live_ones_return_to_the_os_when_the_heap_grows() {
     let _running = set_up();
     let mut blocks = vec![vec![1_u8; 1 << 20]; 64];
     let before = anonymous_mib();
     blocks.iter_mut().step_by(2).for_each(|block| *block = Vec::new());
-    // A thread's first allocation does not collect its heap.
-    std::thread::spawn(allocate_later).join().unwrap();
+    let grow = || [(); 12].map(|()| Vec::<u8>::with_capacity(8 << 20));
+    let untouched = std::thread::spawn(grow).join().unwrap();
+    allocate_later_without_collection();
     let after = anonymous_mib();
-    drop(black_box(blocks));
+    drop(black_box((blocks, untouched)));
     allocate_later();
     assert!(after + 24 <= before, "freeing 32 of {before} MiB left {after} MiB");
+}
+
+#[test]
+fn freed_request_buffers_stay_resident_until_a_collection() {
+    let _running = set_up();
+    let stay_resident = || {
+        let buffers = black_box(vec![vec![1_u8; 1 << 20]; 32]);
+        let before = anonymous_mib();
+        drop(buffers);
+        allocate_later_without_collection();
+        let kept = anonymous_mib();
+        allocate_later();
+        kept + 8 >= before && anonymous_mib() + 24 <= before
+    };
+    // The threads of the test harness collect too.
+    assert!((0..10).any(|_| stay_resident()));
 }
