@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicU8, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
@@ -372,7 +372,8 @@ impl<S: Service> Connection<S> {
                 break;
             }
             if Instant::now() >= self.yield_at {
-                cx.waker().wake_by_ref();
+                // Unlike a plain wake-up, this lets the reactor run first, so that waiting connections get their turn too.
+                _ = pin!(tokio::task::yield_now()).poll(cx);
                 break;
             }
         }
@@ -466,6 +467,7 @@ impl<S: Service> Connection<S> {
                     if failed {
                         requests.count_error_codes(front.api, front.api_version, &response);
                     }
+                    response.rest.iter().for_each(|it| self.shared.fault_in.read_ahead(it));
                     self.output.push(response);
                 }
                 Outcome::Close(reason) => {

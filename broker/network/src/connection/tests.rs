@@ -18,6 +18,7 @@ use super::test_file::TestFile;
 use super::{Limits, Outcome, Request, Service};
 use crate::server::{ConnectionQuotas, Server, Workers};
 
+mod fairness;
 mod files;
 mod lane;
 mod large;
@@ -122,6 +123,21 @@ impl Service for MockService {
                 };
                 Response::from_parts(&header, vec![echo.clone(), range.clone(), echo.clone(), range, echo]).into()
             }
+            // The first MiB of the file.
+            Some(b'P') => {
+                let (file, position, len) = (self.file.lock().clone().unwrap(), 0, 1 << 20);
+                Response::from_parts(&header, vec![Part::File { file, position, len }]).into()
+            }
+            // Uses up the connection's time slice.
+            Some(b'Z') => {
+                std::thread::sleep(Duration::from_millis(3));
+                Outcome::Silent
+            }
+            // The number of calls so far.
+            Some(b'N') => {
+                let called = self.called.load(SeqCst).to_be_bytes();
+                Response::from_parts(&header, vec![Part::Bytes(called.to_vec().into())]).into()
+            }
             // A 1 MiB response.
             Some(b'B') => Response::from_parts(&header, vec![Part::Bytes(vec![b'b'; 1 << 20].into())]).into(),
             Some(b'\x7f') => match request.decode::<MetadataRequest>() {
@@ -149,6 +165,10 @@ struct Fixture {
 }
 
 async fn start(limits: Limits, quotas: ConnectionQuotas) -> Fixture {
+    start_on(Workers::start(2).unwrap(), limits, quotas).await
+}
+
+async fn start_on(workers: Workers, limits: Limits, quotas: ConnectionQuotas) -> Fixture {
     let service = Arc::new(MockService {
         called: AtomicUsize::new(0),
         pressure_signals: AtomicUsize::new(0),
@@ -159,13 +179,7 @@ async fn start(limits: Limits, quotas: ConnectionQuotas) -> Fixture {
         file: Mutex::new(None),
     });
     let metrics = Arc::new(Metrics::default());
-    let server = Server::new(
-        service.clone(),
-        Workers::start(2).unwrap(),
-        limits,
-        quotas,
-        metrics.clone(),
-    );
+    let server = Server::new(service.clone(), workers, limits, quotas, metrics.clone());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     server.listen(listener, crate::authentication::Authenticator::open("PLAINTEXT"));

@@ -29,7 +29,7 @@ use super::{SHUTDOWN_TIMEOUT, mark_as_worker};
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Per worker. In practice fewer threads block, because requests for a hung disk are rejected after a few seconds.
 const MAX_BLOCKED_THREADS: usize = 128;
-/// Polls between two checks for events, as in tokio.
+/// Polls between two checks for events, as in tokio. A task that yields ends the round early.
 const POLLS_PER_ROUND: usize = 61;
 
 /// Bits of [`Task::state`]. A finished task stays `RUNNING`.
@@ -159,10 +159,13 @@ impl Executor {
         while self.await_ready() {
             for task in std::iter::from_fn(|| self.queue.lock().ready.pop_front()).take(POLLS_PER_ROUND) {
                 let poll_seq = self.poll_seq.fetch_add(1, AcqRel) + 1;
-                self.poll(task);
+                let has_yielded = self.poll(task);
                 if !self.try_finish_poll(poll_seq) {
                     self.blocked_threads.fetch_sub(1, Relaxed);
                     return;
+                }
+                if has_yielded {
+                    break;
                 }
             }
         }
@@ -190,11 +193,12 @@ impl Executor {
         })
     }
 
-    fn poll(&self, task: Arc<Task>) {
+    /// Returns whether the task is ready again.
+    fn poll(&self, task: Arc<Task>) -> bool {
         task.state.swap(RUNNING, AcqRel);
         let waker = Waker::from(task.clone());
         let mut slot = task.future.lock();
-        let Some(future) = slot.as_mut() else { return };
+        let Some(future) = slot.as_mut() else { return false };
         // Unlike `Runtime::block_on`, `Handle::block_on` does not hold the reactor. It still provides tokio's context
         // and cooperative budget.
         let once = poll_fn(|_| Poll::Ready(future.as_mut().poll(&mut Context::from_waker(&waker))));
@@ -203,11 +207,13 @@ impl Executor {
             drop(slot);
             if task.state.fetch_and(!RUNNING, AcqRel) & SCHEDULED != 0 {
                 self.change_queue(|queue| queue.ready.push_back(task));
+                return true;
             }
         } else {
             self.drop_future(slot.take());
             self.queue.lock().tasks.remove(&task.id);
         }
+        false
     }
 
     fn drop_future(&self, future: Option<BoxedFuture>) {
