@@ -40,8 +40,8 @@ impl ProduceJob {
         for topic in &self.topics {
             let key = partition_lookup::topic_key(&topic.name, topic.id, self.version >= TOPIC_ID_VERSION);
             let local = locator.local_topic(key)?;
-            // All partitions of a topic have the same settings.
-            let any = local.partitions.values().next()?;
+            // All partitions of a topic have the same settings, but only a leader knows its quorum.
+            let any = local.partitions.get(&topic.partitions.first()?.index)?;
             if !context.node.has_rounds_for(any) || is_internal_topic(&local.name) {
                 return None;
             }

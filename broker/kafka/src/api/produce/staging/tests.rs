@@ -39,7 +39,7 @@ impl Clock for FixedWallClock {
     }
 }
 
-/// A node whose topics have one partition with one batch, because a round declines the first of a segment. It stages only if it has a ring.
+/// A node whose topics have one batch in their first partition, because a round declines the first of a segment. It stages only if it has a ring.
 async fn start(has_ring: bool, properties: &[(&str, &str)]) -> TestNode {
     let mut node = TestNode::open_at(
         SimulatedDisk::new(1),
@@ -48,7 +48,7 @@ async fn start(has_ring: bool, properties: &[(&str, &str)]) -> TestNode {
         Arc::new(FixedWallClock::default()),
     );
     for (topic, configs) in TOPICS {
-        node.create_topic(topic, 1, configs).await;
+        node.create_topic(topic, 2, configs).await;
         let response = node.call(VERSION, &to(&[(topic, 0, small())])).await;
         assert_eq!(results(&response), [(0, 0)]);
     }
@@ -201,6 +201,21 @@ async fn staged_requests_get_the_responses_of_direct_ones() {
         staging.context.node.traffic().sums(),
         direct.context.node.traffic().sums()
     );
+}
+
+/// In a cluster, another partition of the topic may be a follower.
+#[tokio::test]
+async fn only_a_partition_of_the_request_decides_whether_it_is_staged() {
+    let node = start(true, &[]).await;
+    let [other, written] = [0, 1].map(|index| node.context.node.topics().partition("other", index).unwrap());
+    other.set_settings(Arc::new(node::PartitionSettings {
+        checks_schemas: true,
+        ..node::PartitionSettings::clone(&other.settings())
+    }));
+    let mut client = Client::new(&node);
+    client.send(VERSION, &to(&[("other", 1, small())])).await;
+    assert_eq!(written.reader().end_offset(), 0);
+    assert_eq!(results(&client.responses().await[0]), [(0, 0)]);
 }
 
 #[tokio::test]
