@@ -31,6 +31,18 @@ impl Unproposed {
     pub(super) fn len(&self) -> usize {
         self.descriptors.len() / Descriptor::LEN
     }
+
+    /// Takes the descriptors, and the term and index of the first. The buffer stays for the next round.
+    fn take(&mut self) -> (Bytes, (u64, u64)) {
+        let descriptors = Bytes::copy_from_slice(&self.descriptors);
+        self.descriptors.clear();
+        self.batch_bytes = 0;
+        (descriptors, self.first)
+    }
+
+    pub(super) fn shrink(&mut self) {
+        self.descriptors.shrink_to_fit();
+    }
 }
 
 /// The outcome of a successful append.
@@ -293,13 +305,12 @@ impl Core {
         if self.unproposed.len() == 0 {
             return Ok(());
         }
-        let Unproposed { descriptors, first, .. } = std::mem::take(&mut self.unproposed);
+        let (mut descriptors, first) = self.unproposed.take();
         let raft = &mut self.node.raft;
         assert!(
             raft.state == StateRole::Leader && first == (raft.term, raft.raft_log.last_index() + 1),
             "Raft has moved on since the batches from term and index {first:?} on were written"
         );
-        let mut descriptors = Bytes::from(descriptors);
         let entries = (0..descriptors.len() / Descriptor::LEN).map(|_| Entry {
             data: descriptors.split_to(Descriptor::LEN),
             ..Entry::default()

@@ -283,6 +283,7 @@ impl Core {
         self.node.raft.raft_log.unstable.entries.shrink_to_fit();
         self.unpersisted.shrink_to_fit();
         self.proposed.shrink_to_fit();
+        self.unproposed.shrink();
         self.queued.shrink_to_fit();
         self.incoming.shrink_to_fit();
         self.outbound.shrink_to_fit();

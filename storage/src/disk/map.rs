@@ -16,6 +16,7 @@ use rustix::mm::{MapFlags, ProtFlags};
 use rustix::time::{ClockId, clock_gettime};
 
 use super::bus_error;
+use crate::memory::prefetch;
 
 /// Bytes of a file in one map; the file may be shorter.
 pub(super) const MAP_BYTES: usize = 128 << 20;
@@ -23,9 +24,8 @@ pub(super) const MAP_BYTES: usize = 128 << 20;
 const MAX_MAPS: usize = 16_384;
 /// Residency is checked in groups of this many pages, the number that one page fault maps.
 const RESIDENCY_GROUP_PAGES: usize = 16;
-const CACHE_LINE: usize = 64;
 /// The hardware prefetcher loads the rest of a longer range.
-const PREFETCHED_LINES: usize = 4;
+const PREFETCHED_BYTES: usize = 256;
 /// Resolution of residency timestamps. A power of two.
 const RESIDENCY_TICK_SECS: u64 = 4;
 /// How many ticks a page is assumed to stay resident after `mincore` reported it.
@@ -104,17 +104,7 @@ impl Map {
 
     /// Prefetches a range into the CPU cache. Has no effect on non-resident pages.
     fn prefetch(&self, at: usize, len: usize) {
-        #[cfg(target_arch = "x86_64")]
-        for line in (at..(at + len).min(MAP_BYTES))
-            .step_by(CACHE_LINE)
-            .take(PREFETCHED_LINES)
-        {
-            use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-            // SAFETY: a prefetch does not dereference the address, which lies in the map.
-            unsafe { _mm_prefetch::<_MM_HINT_T0>(self.mapping.as_ptr().add(line).cast()) };
-        }
-        #[cfg(not(target_arch = "x86_64"))]
-        let _ = (at, len, CACHE_LINE, PREFETCHED_LINES);
+        prefetch(self.mapping.as_ptr().wrapping_add(at), len.min(PREFETCHED_BYTES));
     }
 
     /// Whether an address lies in the map.

@@ -6,10 +6,12 @@
 //! Only a broker sets the total. If it is unset, as in simulations, only the tables' budget depends on the machine.
 
 mod limit;
+mod prefetch;
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 pub use limit::process_limit;
+pub use prefetch::prefetch;
 
 const MIB: usize = 1 << 20;
 /// Below this total in MiB only the tables' budget shrinks further: the others must hold a single request or batch.

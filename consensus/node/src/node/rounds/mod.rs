@@ -4,6 +4,9 @@
 //! *stages* its validated batches. Each flush pass begins with a round, which groups all staged batches by partition, and looks up,
 //! locks, counts and waits once per group. The client is woken once, when all of its request is committed.
 //!
+//! Once much is staged, the client's own thread runs a round *early*: while the flusher waits for the disk, and while the batches are
+//! still in the CPU's cache.
+//!
 //! A round only copies to tails, so it never waits for a disk and never fails. It *declines* any other batch, which its client then
 //! appends [directly](Node::append_awaited).
 //!
@@ -21,8 +24,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use consensus::BatchEnd;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use storage::journal::GroupId;
+use storage::memory::prefetch;
 use uuid::Uuid;
 
 pub use lane::{Lane, Ticket};
@@ -31,15 +35,18 @@ pub use request::{Placed, RoundOutcome, Staged, StagedBatch};
 use super::Node;
 use crate::maintenance::DiskSpaces;
 use crate::store::context::NodeContext;
-use crate::store::flush::RoundSource;
+use crate::store::flush::{RoundSource, Urgency};
 use crate::store::partition::{CommitListener, Committed, HostedPartitions, Partition};
 use request::Request;
 
 /// How long a round waits for locks, in all.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(20);
+const EARLY_ROUND_BYTES: usize = 512 << 10;
 /// While this much is staged, further requests are appended directly. No other budget covers the requests of closed connections.
 const MAX_STAGED_REQUESTS: usize = 16_384;
 const MAX_STAGED_BYTES: usize = 64 << 20;
+/// How much of the next batch is prefetched. The CPU continues a longer one by itself.
+const PREFETCHED_BYTES: usize = 1536;
 
 /// The staged requests of a node.
 pub(crate) struct Stage {
@@ -103,12 +110,25 @@ impl Node {
             waiting.requests.push(request.clone());
             waiting.bytes += bytes;
         }
+        let is_round_due = has_room && waiting.bytes >= EARLY_ROUND_BYTES;
         drop(waiting);
         match has_room {
             true => self.flusher.on_staged(is_first),
             false => request.interrupt(),
         }
+        if is_round_due {
+            self.run_early_round();
+        }
         Staged { request, ticket }
+    }
+
+    /// Does nothing while another round runs.
+    fn run_early_round(&self) {
+        if let Some(only_round) = self.stage.round.try_lock() {
+            for partition in self.stage.run_round(only_round).iter() {
+                self.flusher.push(partition, Urgency::Now);
+            }
+        }
     }
 }
 
@@ -133,18 +153,20 @@ impl Stage {
         }
     }
 
-    /// Appends a partition's batches up to the first declined one. Returns how many, and where they end.
+    /// Appends a partition's batches, the first `len` of the round's remaining `members`, up to the first declined one. Returns how
+    /// many, and where they end.
     fn append_group(
         &self,
         (partition, number): (&Partition, usize),
-        members: &[Member],
+        (members, len): (&[Member], usize),
         batches: &mut [Vec<StagedBatch>],
         (now_ms, lock_deadline): (i64, Instant),
     ) -> Option<(usize, BatchEnd)> {
         self.space.check_room(partition).ok()?;
         let mut appender = partition.begin_round(lock_deadline)?;
         let (log_start_offset, mut placed, mut bytes) = (partition.log_start_offset(), None, 0);
-        for (count, member) in (1..).zip(members) {
+        for (count, member) in (1..).zip(&members[..len]) {
+            prefetch_batches(&members[count..], batches);
             let staged = &mut batches[member.request as usize][member.batch as usize];
             let Some((base_offset, end)) = appender.append(&staged.batch, now_ms) else {
                 break;
@@ -161,11 +183,9 @@ impl Stage {
         self.space.of_partition(partition).consume(bytes);
         placed
     }
-}
 
-impl RoundSource for Stage {
-    fn append_round(&self) -> Arc<[Arc<Partition>]> {
-        let _only_round = self.round.lock();
+    /// Appends the staged batches, and returns their partitions.
+    fn run_round(&self, _only_round: MutexGuard<'_, ()>) -> Arc<[Arc<Partition>]> {
         let mut requests = std::mem::take(&mut *self.waiting.lock()).requests;
         if requests.is_empty() {
             return Arc::default();
@@ -179,7 +199,12 @@ impl RoundSource for Stage {
         for group in members.chunk_by(|a, b| a.partition == b.partition) {
             let id: GroupId = batches[group[0].request as usize][group[0].batch as usize].partition;
             if let Some(partition) = topics.partition(id)
-                && let Some((count, end)) = self.append_group((partition, partitions.len()), group, &mut batches, times)
+                && let Some((count, end)) = self.append_group(
+                    (partition, partitions.len()),
+                    (&members[start..], group.len()),
+                    &mut batches,
+                    times,
+                )
             {
                 partitions.push(partition.clone());
                 groups.push((start..start + count, end));
@@ -203,12 +228,29 @@ impl RoundSource for Stage {
     }
 }
 
+impl RoundSource for Stage {
+    fn append_round(&self) -> Arc<[Arc<Partition>]> {
+        self.run_round(self.round.lock())
+    }
+}
+
 impl CommitListener for Round {
     fn decided(&self, group: usize, outcome: Committed) {
         let is_committed = outcome == Committed::Yes && self.partitions[group].commit_meets_min_isr();
         for member in &self.members[self.groups[group].0.clone()] {
             self.requests[member.request as usize].decide(is_committed);
         }
+    }
+}
+
+/// Other threads have staged these batches, a while ago. The bytes of one can be found only after its header was loaded.
+fn prefetch_batches(next: &[Member], batches: &[Vec<StagedBatch>]) {
+    let staged = |member: &Member| &batches[member.request as usize][member.batch as usize];
+    if let Some(later) = next.get(2).map(staged) {
+        prefetch(std::ptr::from_ref(later).cast(), size_of::<StagedBatch>());
+    }
+    if let Some(StagedBatch { batch, .. }) = next.first().map(staged) {
+        prefetch(batch.bytes.as_ptr(), batch.bytes.len().min(PREFETCHED_BYTES));
     }
 }
 

@@ -15,7 +15,7 @@ use storage::planted::Bug;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 use uuid::Uuid;
 
-use super::{Lane, MAX_STAGED_BYTES, RoundOutcome, STALLED_CHECKS, Staged, StagedBatch};
+use super::{EARLY_ROUND_BYTES, Lane, MAX_STAGED_BYTES, RoundOutcome, STALLED_CHECKS, Staged, StagedBatch};
 use crate::fixture::{NODE_ID, TestNode, assert_detects, batch};
 use crate::metadata::Decision;
 use crate::metadata::image::{Partition as Assigned, ResourceType};
@@ -320,11 +320,33 @@ fn stalled_flusher_returns_requests_until_its_next_round() {
 #[test]
 fn full_stage_returns_further_requests() {
     let (fixture, large) = (Fixture::new(), batch(&vec![7; 1 << 20]));
+    let running_round = fixture.node.stage.round.lock();
     let staged = fixture.stage((0..MAX_STAGED_BYTES >> 20).map(|_| to(0, large.clone())).collect());
     assert!(!is_finished(&staged));
     assert_eq!(offsets(&outcome_of(fixture.stage(small(&[1])))), [None]);
+    drop(running_round);
     fixture.run_until_idle();
     assert_eq!(fixture.round(small(&[1])), [Some(1)]);
+}
+
+#[test]
+fn early_round_during_a_pass_is_committed_by_the_next_pass() {
+    let (fixture, quarter) = (Fixture::new(), batch(&vec![7; EARLY_ROUND_BYTES / 4]));
+    let first = fixture.stage(small(&[0]));
+    let flusher = fixture.node.flusher();
+    let mut pass = flusher.begin().unwrap();
+    let mut later = Vec::from([0, 1, 0].map(|index| fixture.stage(vec![to(index, quarter.clone())])));
+    assert_eq!(fixture.ends(), [2, 1, 1]);
+    later.push(fixture.stage(vec![to(1, quarter)]));
+    assert_eq!(fixture.ends(), [4, 3, 1]);
+    flusher.sync(&mut pass);
+    flusher.end(pass);
+    assert!(outcome_of(first).is_committed && !later.iter().any(is_finished));
+    fixture.run_until_idle();
+    for (staged, offset) in later.into_iter().zip([2, 1, 3, 2]) {
+        let outcome = outcome_of(staged);
+        assert!(outcome.is_committed && offsets(&outcome) == [Some(offset)]);
+    }
 }
 
 #[test]

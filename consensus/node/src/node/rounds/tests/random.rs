@@ -55,8 +55,10 @@ impl Client {
         }
         // A preference for direct appends is only about speed, and would leave few requests to stage.
         self.lane.begin_request();
-        if random.below(5) == 0 {
-            fixture.node.flusher().pass();
+        match random.below(10) {
+            0 | 1 => _ = fixture.node.flusher().pass(),
+            2 => fixture.node.run_early_round(),
+            _ => {}
         }
         let (partitions, value) = (1 + random.below(7), name.repeat(1 + random.below(30)));
         let indexes = (0..PARTITIONS).filter(|index| (partitions >> index) & 1 == 1);
