@@ -300,6 +300,8 @@ pub enum Bug {
     RingFreedWithUnwrittenTail,
     /// A replica removes uploaded segments although the leader may be disabling tiering.
     RemoteHoldIgnored,
+    /// A fetch that must verify checksums takes a range that was read ahead without that.
+    ReadAheadSkipsChecksum,
 }
 
 #[cfg(feature = "test-support")]

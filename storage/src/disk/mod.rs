@@ -8,6 +8,7 @@
 //! [`Disk::sync_dir`] covers one directory's creations, renames and removals; [`Disk::sync_filesystem`] covers
 //! everything.
 
+pub(crate) mod buffer;
 #[cfg(feature = "encryption")]
 pub mod encrypted;
 pub mod real;
@@ -127,6 +128,10 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     fn read_uncached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
     /// Writes at `position`; the write may be short. Encrypted files reject writes that end before the end of the file.
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize>;
+    /// Like [`DiskFile::write_at`], for bytes that need not stay in the page cache. It may wait for the device, but makes nothing durable.
+    fn write_uncached_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
+        self.write_at(parts, position)
+    }
     /// Writes durably, bypassing the page cache (`O_DIRECT` and `O_DSYNC`). Address, length and position must be
     /// multiples of 4,096. Returns [`io::ErrorKind::Unsupported`] if the OS or filesystem lacks support.
     fn overwrite_durably(&self, _blocks: &[u8], _position: u64) -> io::Result<()> {
@@ -192,12 +197,21 @@ pub fn move_dir(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> {
 
 /// Writes all of `parts` at `position`. An error may leave a partial write, unless it satisfies
 /// [`is_out_of_descriptors`].
-pub fn write_all_at(file: &dyn DiskFile, parts: &[&[u8]], mut position: u64) -> io::Result<()> {
+pub fn write_all_at(file: &dyn DiskFile, parts: &[&[u8]], position: u64) -> io::Result<()> {
+    write_all_with(parts, position, |parts, position| file.write_at(parts, position))
+}
+
+/// Like [`write_all_at`], with a custom write function.
+pub(crate) fn write_all_with(
+    parts: &[&[u8]],
+    mut position: u64,
+    write: impl Fn(&[IoSlice<'_>], u64) -> io::Result<usize>,
+) -> io::Result<()> {
     let mut slices: Vec<_> = parts.iter().map(|part| IoSlice::new(part)).collect();
     slices.retain(|slice| !slice.is_empty());
     let (mut left, start) = (&mut slices[..], position);
     while !left.is_empty() {
-        let n = match file.write_at(left, position) {
+        let n = match write(left, position) {
             Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
             Err(error) if position > start && is_out_of_descriptors(&error) => return Err(io::Error::other(error)),
             written => written?,

@@ -23,6 +23,7 @@ use rustix::fs::{Mode, OFlags};
 use rustix::io::{Errno, retry_on_intr};
 
 use self::file::RealFile;
+use super::buffer::Buffer;
 use super::descriptors::{DescriptorCache, Slot};
 use super::filesystem::Filesystem;
 use super::open_paths::OpenPaths;
@@ -58,6 +59,8 @@ struct Shared {
     pending_sync_error: AtomicBool,
     /// A second device was seen (a symlinked or separately mounted partition), so one `syncfs` cannot cover all data.
     spans_devices: AtomicBool,
+    /// Idle buffers for [`DiskFile::write_uncached_at`].
+    buffers: Mutex<Vec<Buffer>>,
 }
 
 impl RealDisk {
@@ -94,6 +97,7 @@ impl RealDisk {
                 device: OnceLock::new(),
                 pending_sync_error: AtomicBool::new(false),
                 spans_devices: AtomicBool::new(false),
+                buffers: Mutex::default(),
             }),
         }
     }

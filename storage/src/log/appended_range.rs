@@ -9,10 +9,6 @@ use super::reader::LogPosition;
 use super::tail::SegmentFile;
 use crate::disk::{DiskFile, read_exact_at};
 
-/// An early writeback ends at a multiple of this size, which excludes the segment's last pages. The next append changes
-/// those pages, and on some devices would have to wait for their writeback.
-const WRITEBACK_ALIGNMENT: u64 = 64 << 10;
-
 /// A range of whole batches in one segment. It remains usable after its log is dropped.
 #[derive(Debug, Clone)]
 pub struct AppendedRange {
@@ -43,10 +39,12 @@ impl AppendedRange {
         _ = self.file.write_tail_below(self.position);
     }
 
-    /// Starts writing the segment to the device, up to these batches. See [`DiskFile::start_writeback`].
-    pub fn start_writeback(&self) {
-        let end = self.position;
-        self.file.start_writeback(end - end % WRITEBACK_ALIGNMENT);
+    /// Like [`Self::write_earlier_batches`], up to a multiple of `alignment`, and [starts the writeback](DiskFile::start_writeback).
+    /// The page cache stores an aligned range in few large pages, and no later append changes those.
+    pub fn write_back_earlier_batches(&self, alignment: u64) {
+        let end = self.position - self.position % alignment;
+        _ = self.file.write_tail_below(end);
+        self.file.start_writeback(end);
     }
 
     /// Syncs the segment of a log that gets no more flushes, and returns whether the batches are durable. Always false

@@ -31,6 +31,7 @@ mod last_stable_offset;
 mod lookup;
 mod new_file;
 mod producer_replay;
+mod read_ahead;
 mod read_checks;
 mod read_committed;
 mod read_positions;
@@ -212,6 +213,7 @@ impl Log {
             suspected: ArcSwapOption::empty(),
             unavailable: OnceLock::new(),
             io_failures: IoFailures::default(),
+            recent_reads: tail::RecentReads::default(),
             verified_below: Default::default(),
         });
         Log {

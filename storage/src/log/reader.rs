@@ -25,6 +25,7 @@ use super::io_failures::IoFailures;
 use super::read_checks::VerifyLevel;
 use super::read_committed::segment_index;
 use super::segment::Segment;
+use super::tail::RecentReads;
 use crate::disk::{DiskFile, read_exact_at};
 use crate::journal::EpochStart;
 use crate::leader_epochs::LeaderEpochs;
@@ -67,14 +68,19 @@ pub struct Fetched {
     pub is_older: bool,
     /// Aborted transactions that overlap the batches, if requested ([`LogReader::fetch_stable`]).
     pub aborted: Vec<Aborted>,
-    /// The offset after the last batch, if known.
     pub(super) next_offset: Option<i64>,
     /// Where the first batch begins.
     pub(super) start: LogPosition,
     pub(super) record_count: u64,
+    pub(super) has_valid_crcs: bool,
 }
 
 impl Fetched {
+    /// The offset after the last batch, if known.
+    pub fn next_offset(&self) -> Option<i64> {
+        self.next_offset
+    }
+
     /// The records in the batches. They are counted while their headers are verified, so only by [`LogReader::fetch_checked`],
     /// [`LogReader::fetch_verified`] and [`LogReader::fetch_stable`].
     pub fn record_count(&self) -> u64 {
@@ -118,6 +124,7 @@ pub struct LogReader {
     /// If set, why the log could not be opened. All reads then fail.
     pub(super) unavailable: OnceLock<String>,
     pub(super) io_failures: IoFailures,
+    pub(super) recent_reads: RecentReads,
     /// Cached content of the `verified-offset` file.
     pub(super) verified_below: Mutex<Option<i64>>,
 }
@@ -317,6 +324,9 @@ impl LogReader {
         fetched: &mut Fetched,
         from: i64,
     ) -> Result<(), LogError> {
+        if fetched.has_valid_crcs {
+            return Ok(());
+        }
         let Slice { file, position, len } = &fetched.slice;
         let index = segments.iter().rposition(|s| Arc::ptr_eq(s.file(), file));
         let index = index.expect("the slice comes from these segments");
@@ -336,7 +346,7 @@ impl LogReader {
                 }
             }
         }
-        (fetched.next_offset, fetched.record_count) = (Some(next), records);
+        (fetched.next_offset, fetched.record_count, fetched.has_valid_crcs) = (Some(next), records, true);
         Ok(())
     }
 
@@ -362,6 +372,7 @@ impl LogReader {
                 end: limit.offset.max(self.end_offset()),
             });
         }
+        self.recent_reads.record();
         self.fetch_from_segments(segments, from, limit, max_bytes, checks)
     }
 
@@ -394,6 +405,9 @@ impl LogReader {
             if let Some(damage) = self.corruption_in(segment) {
                 end = end.min(damage.position);
                 is_corrupt = true;
+            }
+            if let Some(fetched) = segment.take_read_ahead((from, max_bytes), limit, end) {
+                return Ok(Some(fetched));
             }
             let mut walk = self.walk_to(segment, from, end)?;
             let (position, header) = match self.find_batch(segment, from, &mut walk)? {
@@ -453,6 +467,7 @@ impl LogReader {
                 aborted: Vec::new(),
                 next_offset: next,
                 record_count,
+                has_valid_crcs: false,
                 start: segment.position_at(header.base_offset, position),
             }));
         }

@@ -15,6 +15,7 @@ use super::error::{LogError, io_error};
 use super::files::{INDEX, LOG, LogFiles, TIME_INDEX, TXN_INDEX};
 use super::header_walk::{HeaderWalk, Step};
 use super::index_file::IndexFile;
+use super::read_ahead::VerifiedRanges;
 use super::read_checks::ChecksumCheckpoint;
 use super::read_positions::ReadPositions;
 use super::reader::{LogPosition, Slice};
@@ -63,6 +64,7 @@ pub struct Segment {
     /// Wall-clock time at which local retention first saw the segment sealed.
     pub(super) closed_ms: AtomicI64,
     pub(super) read_positions: ReadPositions,
+    pub(super) read_ahead: VerifiedRanges,
     pub(super) aborts: Aborts,
 }
 
@@ -198,6 +200,7 @@ impl Segment {
             checksum_checkpoints: OnceLock::new(),
             closed_ms: AtomicI64::new(i64::MAX),
             read_positions: ReadPositions::default(),
+            read_ahead: VerifiedRanges::default(),
             aborts: Aborts::default(),
         }
     }
@@ -230,6 +233,7 @@ impl Segment {
     pub(super) fn set_size(&self, size: u64) {
         if size < self.size.swap(size, Ordering::AcqRel) {
             self.read_positions.clear();
+            self.read_ahead.clear();
         }
     }
 
@@ -315,6 +319,7 @@ impl Segment {
     /// Unloads the indexes unless they were used since the last call.
     pub(super) fn release_idle_indexes(&self) {
         self.aborts.unload_entries_if_idle();
+        self.read_ahead.clear();
         if !self.used.swap(false, Ordering::Relaxed) {
             self.sealed.store(None);
         }

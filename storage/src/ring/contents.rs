@@ -7,8 +7,8 @@ use std::path::Path;
 use bytes::Bytes;
 
 use super::RingName;
-use super::buffer::BUFFER_LEN;
 use super::frame::{self, BLOCK, EntryHeader, StoredFrame};
+use crate::disk::buffer::BUFFER_LEN;
 use crate::disk::{Disk, DiskFile, is_lost};
 use crate::journal::GroupId;
 use crate::planted::Bug;

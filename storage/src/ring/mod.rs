@@ -42,7 +42,6 @@
 //! torn, unacknowledged write. A new ring gets an empty frame and the newest frame is never overwritten, so a file
 //! without frames is corrupt too, as is one of the wrong size.
 
-mod buffer;
 mod contents;
 mod frame;
 mod space;
@@ -62,8 +61,8 @@ pub use contents::{RingBatches, RingContents};
 pub use frame::{BLOCK, ENTRY_HEADER_LEN, EntryHeader, Frame};
 pub use space::Reservation;
 
+use crate::disk::buffer::{BUFFER_LEN, Buffer};
 use crate::disk::{Disk, DiskFile, StreamCipher};
-use buffer::{BUFFER_LEN, Buffer};
 use space::SpaceAllocator;
 
 const SUFFIX: &str = ".ring";

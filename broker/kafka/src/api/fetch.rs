@@ -23,6 +23,7 @@
 
 mod preferred_replica;
 mod read;
+mod read_ahead;
 mod remote;
 
 use std::sync::Arc;
@@ -50,6 +51,8 @@ use super::partition_lookup::{self, isolation_of};
 use super::{Context, leader_hints};
 use crate::fetch_session::{FetchKey, Fetching, PartitionRequest, ReportedOffsets};
 use preferred_replica::ReplicaSelector;
+pub(super) use read_ahead::MAX_READS_AHEAD;
+use read_ahead::NextFetch;
 use remote::RemoteWait;
 
 /// The first version that identifies topics by id.
@@ -280,6 +283,8 @@ struct ReadStats {
     is_old_segment: bool,
     /// Why a remote read returned no records.
     remote_wait: Option<RemoteWait>,
+    /// Set if the consumer is far behind.
+    next: Option<NextFetch>,
 }
 
 impl Fetch {
@@ -453,6 +458,8 @@ impl Fetch {
             }
         }
         found.iter().for_each(PartitionRead::count_as_sent);
+        let next = found.iter_mut().filter_map(|it| it.stats.next.take());
+        read_ahead::start(next.collect(), &context.reads_ahead);
 
         // As in Kafka, missing partitions come last: unknown topic ids first, then unknown partitions.
         let unknown_id = ResponseError::UnknownTopicId.code();

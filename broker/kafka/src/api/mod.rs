@@ -276,6 +276,7 @@ pub struct Context {
     /// The name of the controller listener, if the node can have one.
     controller_listener: Option<String>,
     fetch_interrupter: FetchInterrupter,
+    reads_ahead: Arc<Semaphore>,
     producer_ids: ProducerIds,
     share_partitions: SharePartitionManager<Context>,
     /// Allows one PushTelemetry request to be decoded at a time.
@@ -334,6 +335,7 @@ impl Context {
             unclean_recoveries: AtomicU64::new(0),
             tables: OnceLock::new(),
             fetch_interrupter: FetchInterrupter::default(),
+            reads_ahead: Arc::new(Semaphore::new(fetch::MAX_READS_AHEAD)),
             producer_ids: ProducerIds::default(),
             validation_pool: Arc::default(),
         }

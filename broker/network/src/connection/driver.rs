@@ -467,7 +467,6 @@ impl<S: Service> Connection<S> {
                     if failed {
                         requests.count_error_codes(front.api, front.api_version, &response);
                     }
-                    response.rest.iter().for_each(|it| self.shared.fault_in.read_ahead(it));
                     self.output.push(response);
                 }
                 Outcome::Close(reason) => {

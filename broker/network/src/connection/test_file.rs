@@ -16,7 +16,6 @@ pub(crate) struct TestFile {
     pub(crate) cold: AtomicBool,
     pub(crate) broken: AtomicBool,
     pub(crate) reads: AtomicUsize,
-    pub(crate) read_up_to: AtomicU64,
     tail: Vec<u8>,
     /// `u64::MAX` if the file has all bytes.
     tail_start: AtomicU64,
@@ -33,7 +32,6 @@ impl TestFile {
             cold,
             broken,
             reads: AtomicUsize::new(0),
-            read_up_to: AtomicU64::new(0),
             tail: Vec::new(),
             tail_start: AtomicU64::new(u64::MAX),
         }
@@ -61,7 +59,6 @@ impl DiskFile for TestFile {
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         self.reads.fetch_add(1, SeqCst);
-        self.read_up_to.fetch_max(position + buf.len() as u64, SeqCst);
         if self.broken.load(SeqCst) {
             return Err(io::Error::from_raw_os_error(5));
         }
@@ -91,8 +88,8 @@ impl DiskFile for TestFile {
         self.file.sync_data()
     }
 
-    fn is_resident(&self, position: u64, _: usize) -> io::Result<bool> {
-        Ok(!self.cold.load(SeqCst) || position >= self.len()?)
+    fn is_resident(&self, _: u64, _: usize) -> io::Result<bool> {
+        Ok(!self.cold.load(SeqCst))
     }
 
     fn descriptor(&self) -> io::Result<Option<Arc<OwnedFd>>> {

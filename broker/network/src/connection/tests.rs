@@ -123,11 +123,6 @@ impl Service for MockService {
                 };
                 Response::from_parts(&header, vec![echo.clone(), range.clone(), echo.clone(), range, echo]).into()
             }
-            // The first MiB of the file.
-            Some(b'P') => {
-                let (file, position, len) = (self.file.lock().clone().unwrap(), 0, 1 << 20);
-                Response::from_parts(&header, vec![Part::File { file, position, len }]).into()
-            }
             // Uses up the connection's time slice.
             Some(b'Z') => {
                 std::thread::sleep(Duration::from_millis(3));

@@ -53,6 +53,7 @@ impl IdleCleanup {
         let (partitions, mut config) = (Vec::from_iter(topics.partitions_in(dir)), None);
         for partition in &partitions {
             partition.reader().release_idle_indexes();
+            partition.reader().age_reads();
             partition.prune_waiters();
             partition.age_recent_writes();
             if is_agreed {

@@ -1,6 +1,6 @@
 //! A handle on one file of a [`RealDisk`](super::RealDisk).
 
-use std::io::{self, IoSlice, IoSliceMut};
+use std::io::{self, IoSlice, IoSliceMut, Write as _};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::{Arc, OnceLock};
 
@@ -8,6 +8,7 @@ use rustix::fs::OFlags;
 use rustix::io::{Errno, retry_on_intr};
 
 use super::{Shared, open_file, unsupported};
+use crate::disk::buffer::Buffer;
 use crate::disk::descriptors::{DescriptorGuard, Slot};
 use crate::disk::map::{Map, Maps};
 use crate::disk::system::{self, check_writable};
@@ -15,10 +16,12 @@ use crate::disk::{DiskFile, filesystem};
 
 /// On Linux, rustix's `OFlags::DSYNC` is `O_SYNC`, with which an overwrite also waits for the inode's timestamps.
 const DSYNC: OFlags = OFlags::from_bits_retain(libc::O_DSYNC.cast_unsigned());
-/// Memory and file alignment for direct reads; a multiple of all common sector sizes.
+/// Memory and file alignment for direct I/O; a multiple of all common sector sizes.
 const DIRECT_ALIGNMENT: usize = 4096;
 /// The largest single direct read.
 const DIRECT_CHUNK: usize = 1 << 20;
+/// The largest single direct write that is not durable: one huge page.
+const MAX_UNCACHED_WRITE: usize = 2 << 20;
 /// Distance between the probes of [`DiskFile::is_resident`]. Pages are loaded and evicted in runs; this is half the
 /// usual read-ahead window.
 const RESIDENCY_STRIDE: usize = 64 << 10;
@@ -100,22 +103,36 @@ impl RealFile {
         check_writable(filesystem.as_ref().map_or(descriptor, |filesystem| filesystem.as_fd()))
     }
 
+    /// Opens the file again, with `O_DIRECT`. Returns `None` if that is unsupported or the file is unlinked.
+    fn open_direct(&self, access: OFlags) -> io::Result<Option<OwnedFd>> {
+        let paths = self.shared.paths.read();
+        let (Some(direct), Some(path)) = (system::DIRECT, paths.path_of(self.slot.id)) else {
+            return Ok(None);
+        };
+        let open = || open_file(path, access | direct);
+        match self.shared.descriptors.retry_after_evicting(open) {
+            Err(error) if is_unsupported(&error) => Ok(None),
+            opened => opened.map(Some),
+        }
+    }
+
+    /// Writes whole blocks with `O_DIRECT`. Returns `None` if that is impossible.
+    fn write_direct(&self, blocks: &[u8], position: u64) -> io::Result<Option<usize>> {
+        let Ok(Some(descriptor)) = self.open_direct(self.shared.access) else {
+            return Ok(None);
+        };
+        // The next sync uses the ordinary descriptor, and covers this write too.
+        let write = |_: BorrowedFd<'_>| Ok(retry_on_intr(|| rustix::io::pwrite(&descriptor, blocks, position))?);
+        match self.with_write_descriptor(write) {
+            Err(error) if is_unsupported(&error) => Ok(None),
+            written => written.map(Some),
+        }
+    }
+
     /// Reads with `O_DIRECT`. Returns `None` if that is unsupported or the file is unlinked.
     pub(super) fn read_direct(&self, buf: &mut [u8], position: u64) -> io::Result<Option<usize>> {
-        let Some(direct) = system::DIRECT else { return Ok(None) };
-        let descriptor = {
-            let paths = self.shared.paths.read();
-            let Some(path) = paths.path_of(self.slot.id) else {
-                return Ok(None);
-            };
-            let opened = self
-                .shared
-                .descriptors
-                .retry_after_evicting(|| open_file(path, OFlags::RDONLY | direct));
-            match opened {
-                Err(error) if is_unsupported(&error) => return Ok(None),
-                other => other?,
-            }
+        let Some(descriptor) = self.open_direct(OFlags::RDONLY)? else {
+            return Ok(None);
         };
         let alignment = DIRECT_ALIGNMENT as u64;
         let start = position - position % alignment;
@@ -179,6 +196,26 @@ impl DiskFile for RealFile {
 
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         self.with_write_descriptor(|descriptor| Ok(system::write(descriptor, parts, position)?))
+    }
+
+    /// Only whole pages bypass the cache, so no page is written in both ways.
+    fn write_uncached_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
+        let page = rustix::param::page_size().max(DIRECT_ALIGNMENT);
+        let len = parts.iter().map(|it| it.len()).sum::<usize>().min(MAX_UNCACHED_WRITE);
+        if len < page {
+            return self.write_at(parts, position);
+        }
+        if let before_page @ 1.. = (position.next_multiple_of(page as u64) - position) as usize {
+            let first = &parts[0][..before_page.min(parts[0].len())];
+            return self.write_at(&[IoSlice::new(first)], position);
+        }
+        let idle = self.shared.buffers.lock().pop();
+        let mut buffer = idle.map_or_else(Buffer::new, Ok)?;
+        let blocks = buffer.aligned(len - len % page);
+        _ = (&mut *blocks).write_vectored(parts)?;
+        let written = self.write_direct(blocks, position);
+        self.shared.buffers.lock().push(buffer);
+        written?.map_or_else(|| self.write_at(parts, position), Ok)
     }
 
     fn overwrite_durably(&self, blocks: &[u8], position: u64) -> io::Result<()> {

@@ -372,3 +372,18 @@ fn a_range_is_read_into_the_cache_unless_the_file_is_shorter() {
     let error = crate::disk::read_into_cache(&*file, 5..LEN + 1).unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);
 }
+
+#[test]
+fn uncached_writes_of_any_alignment_agree_with_cached_reads() {
+    let dir = tempfile::tempdir().unwrap();
+    let (disk, path) = (RealDisk::new(4), dir.path().join("file"));
+    let content = Vec::from_iter((0..5_000_000u32).map(|it| (it % 251) as u8));
+    let file = disk.create(&path).unwrap();
+    let ends = [0, 100, 70_001, 131_072, 131_073, 4_500_000, 4_718_592, 5_000_000];
+    for [from, to] in ends.array_windows().copied() {
+        let parts = Vec::from_iter(content[from..to].chunks(16_001));
+        crate::disk::write_all_with(&parts, from as u64, |parts, at| file.write_uncached_at(parts, at)).unwrap();
+        assert!(read_file(&disk, &path).unwrap() == content[..to], "{from}..{to}");
+    }
+    file.sync_data().unwrap();
+}

@@ -9,10 +9,13 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use super::chunks::Chunks;
 use super::memory::TailMemory;
-use crate::disk::{DiskFile, write_all_at};
+use crate::disk::{DiskFile, write_all_with};
 use crate::planted::Bug;
 
 const NO_TAIL: u64 = u64::MAX;
+
+/// One of the write methods of [`DiskFile`].
+type Write = fn(&(dyn DiskFile + 'static), &[IoSlice<'_>], u64) -> io::Result<usize>;
 
 /// Invariant: every byte below the tail is in the stored file. The tail's lock is never held during I/O.
 #[derive(Debug)]
@@ -59,9 +62,14 @@ impl SegmentFile {
     /// Moves the tail's bytes below `end` to the stored file. After an error the tail still has them.
     pub(in crate::log) fn write_tail_below(&self, end: u64) -> io::Result<()> {
         match self.buffered_from() < end {
-            true => self.write_locked(&self.is_closed.lock(), end),
+            true => self.write_locked(&self.is_closed.lock(), end, DiskFile::write_at),
             false => Ok(()),
         }
+    }
+
+    /// Like [`Self::write_tail_below`], past the page cache.
+    pub(super) fn write_tail_uncached(&self, end: u64) -> io::Result<()> {
+        self.write_locked(&self.is_closed.lock(), end, DiskFile::write_uncached_at)
     }
 
     pub(in crate::log) fn write_tail(&self) -> io::Result<()> {
@@ -71,12 +79,12 @@ impl SegmentFile {
     /// Writes the tail for the last time, because another log may take the file over.
     pub(in crate::log) fn close(&self) -> io::Result<()> {
         let mut is_closed = self.is_closed.lock();
-        let written = self.write_locked(&is_closed, NO_TAIL);
+        let written = self.write_locked(&is_closed, NO_TAIL, DiskFile::write_at);
         *is_closed = !Bug::TailWrittenAfterClose.is_planted();
         written
     }
 
-    fn write_locked(&self, is_closed: &MutexGuard<'_, bool>, end: u64) -> io::Result<()> {
+    fn write_locked(&self, is_closed: &MutexGuard<'_, bool>, end: u64, write: Write) -> io::Result<()> {
         let chunks = self.tail.read().clone();
         let Some(mut range) = chunks.range().filter(|it| it.start < end) else {
             return Ok(());
@@ -90,11 +98,8 @@ impl SegmentFile {
         if !self.has_failed() {
             range.end = range.end.min(end);
         }
-        let written = write_all_at(
-            &*self.stored,
-            &Vec::from_iter(chunks.pieces(range.clone())),
-            range.start,
-        );
+        let pieces = Vec::from_iter(chunks.pieces(range.clone()));
+        let written = write_all_with(&pieces, range.start, |parts, at| write(&*self.stored, parts, at));
         self.has_failed.store(written.is_err(), Ordering::Relaxed);
         if written.is_err() {
             // On a full disk, the journal and the metadata log need this space to delete data.

@@ -8,12 +8,14 @@
 //! - A flush covers no byte of a tail: [`Log::take_flush`] writes it first.
 //! - A tail that cannot be written is kept, and no batch is appended until it can.
 
+mod cache_bypass;
 mod chunks;
 mod file;
 mod memory;
 
 use std::io;
 
+pub(super) use cache_bypass::RecentReads;
 pub(super) use file::SegmentFile;
 pub use memory::TailMemory;
 
@@ -111,6 +113,7 @@ impl LogReader {
             next_offset: Some(limit.offset),
             start: segment.position_at(from, position),
             record_count: (limit.offset - from) as u64,
+            has_valid_crcs: false,
         })
     }
 }

@@ -1,5 +1,8 @@
 //! The tail of the active segment: readers must see one file, wherever its bytes are.
 
+mod cache_bypass;
+mod read_ahead;
+
 use std::panic::catch_unwind;
 use std::path::PathBuf;
 
@@ -110,7 +113,10 @@ impl Fixture {
                 let Some(range) = self.log.appended_since(from) else {
                     return;
                 };
-                range.write_earlier_batches();
+                match self.random.percent(50) {
+                    true => range.write_earlier_batches(),
+                    false => range.write_back_earlier_batches(32),
+                }
                 let mut batches = vec![0; range.bytes() as usize];
                 range.read(&mut batches).unwrap();
                 assert_eq!(batches, self.bytes[from.position as usize..]);

@@ -14,6 +14,7 @@ use weir_coordinator::error_codes as errors;
 use weir_wire::Part;
 use weir_wire::fetch_response::{AbortedTransaction, EpochEndOffset, FetchPartition, LeaderIdAndEpoch};
 
+use super::read_ahead::NextFetch;
 use super::remote::{self, RemoteWait};
 use super::{Fetch, PartitionRead, ReadStats, locate_partition, partition_error, topic_key};
 use crate::api::leader_epoch_check::{check_current_epoch, check_follower_epoch, is_new_leader};
@@ -122,7 +123,7 @@ impl Fetch {
     fn read_partition(
         &self,
         node: &Node,
-        partition: &Partition,
+        partition: &Arc<Partition>,
         request: &PartitionRequest,
         budget: Budget,
         wakeup: Option<&Arc<Notify>>,
@@ -226,6 +227,9 @@ impl Fetch {
                 partition_error(index, ResponseError::KafkaStorageError)
             }
             Ok(Some(fetched)) => {
+                if max == request.max_bytes as u64 {
+                    stats.next = NextFetch::after(&fetched, partition, max);
+                }
                 let (records, slice, available) = (fetched.record_count(), fetched.slice, fetched.available);
                 stats.available = available.min(request.max_bytes.max(0) as u64);
                 stats.is_old_segment = fetched.is_older;

@@ -501,3 +501,21 @@ async fn a_fetch_that_reads_twice_counts_once_and_only_for_known_topics() {
         [1, 1, 2]
     );
 }
+
+#[tokio::test]
+async fn only_a_consumer_that_is_a_large_fetch_behind_is_read_ahead_for() {
+    let node = node().await;
+    let partition = node.context.node.topics().partition("a", 1).unwrap();
+    for _ in 0..8 {
+        node.context.node.append(&partition, &batch(&[7; 100_000])).unwrap();
+    }
+    partition.committed(partition.end()).await.unwrap();
+    for (from, max_bytes, is_read_ahead) in [(0, 300_000, true), (4, 300_000, false), (0, 200_000, false)] {
+        let fetched = partition
+            .fetch(from, partition.reader().end(), max_bytes)
+            .unwrap()
+            .unwrap();
+        let next = super::NextFetch::after(&fetched, &partition, max_bytes);
+        assert_eq!(next.is_some(), is_read_ahead, "{from}, {max_bytes}");
+    }
+}

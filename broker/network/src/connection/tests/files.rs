@@ -41,24 +41,6 @@ async fn uncached_ranges_are_loaded_before_sendfile() {
 }
 
 #[tokio::test]
-async fn range_after_a_large_one_is_read_ahead_if_it_is_uncached_and_within_the_file() {
-    for (is_cold, file_mib, read_mib) in [(true, 3, 2), (false, 3, 1), (true, 1, 1)] {
-        let mut file = TestFile::new(&vec![7; (file_mib << 20) + 100]);
-        (*file.cold.get_mut(), file.has_descriptor) = (is_cold, false);
-        let (file, fixture) = (Arc::new(file), start_default().await);
-        *fixture.service.file.lock() = Some(file.clone());
-        let mut client = fixture.connect().await;
-        client.send(&frame(1, b"P")).await;
-        assert_eq!(client.receive().await.1.len(), 1 << 20);
-        fixture
-            .wait_until(|_| file.read_up_to.load(SeqCst) >= read_mib << 20)
-            .await;
-        tokio::time::sleep(QUIET_PERIOD).await;
-        assert_eq!(file.read_up_to.load(SeqCst), read_mib << 20);
-    }
-}
-
-#[tokio::test]
 async fn file_without_descriptor_is_copied() {
     let (_, file, same) = fetch_file(|file| file.has_descriptor = false).await;
     assert!(same);

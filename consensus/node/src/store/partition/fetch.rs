@@ -54,6 +54,11 @@ impl Partition {
         }
     }
 
+    /// See [`LogReader::read_ahead`](storage::log::LogReader::read_ahead). Blocks on the disk.
+    pub fn read_ahead(&self, from: i64, max_bytes: u64) {
+        self.reader.read_ahead(from, max_bytes, self.needs_verification(from));
+    }
+
     /// Runs a verified `fetch`. If it finds corruption and no other replica can take over, the first batch may still be intact.
     fn or_first_batch(
         &self,

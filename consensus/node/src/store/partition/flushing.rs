@@ -91,6 +91,13 @@ impl Partition {
         self.take_segment_flush(self.lock_replica(), checkpoint)
     }
 
+    /// See [`LogReader::write_unread_tail`](storage::log::LogReader::write_unread_tail). A leader's log stays in the cache for
+    /// consumers that come later, and a compacted one for its table and the cleaner.
+    pub(crate) fn write_unread_tail(&self) -> bool {
+        let is_follower = self.may_be_replicated() && self.leader_epoch().is_none();
+        is_follower && !self.settings().log.compact && self.reader.write_unread_tail()
+    }
+
     /// Takes the files that a ring drain must sync. `None` if everything is synced, or the partition has failed. Fails if
     /// the tail cannot be written.
     pub(crate) fn take_drain_flush(&self) -> Result<Option<ReplicaFlush>, LogError> {

@@ -165,14 +165,21 @@ impl Flusher {
 
     fn write_due_tails(&self) {
         let due = std::mem::take(&mut self.dir.ring.state.lock().due_tails);
-        for (batches, bytes) in due {
-            self.dir.track_io(|| {
-                batches.write_earlier_batches();
-                if bytes >= policy::MIN_WRITEBACK_BYTES {
-                    batches.start_writeback();
-                }
-            });
+        for (partition, batches, bytes) in due {
+            let Some(alignment) = policy::writeback_alignment(bytes) else {
+                self.dir.track_io(|| batches.write_earlier_batches());
+                continue;
+            };
+            if !partition.upgrade().is_some_and(|it| self.write_unread_tail(&it)) {
+                self.dir.track_io(|| batches.write_back_earlier_batches(alignment));
+            }
         }
+    }
+
+    /// See [`Partition::write_unread_tail`].
+    fn write_unread_tail(&self, partition: &Partition) -> bool {
+        let tails = &self.dir.ring.tails;
+        policy::may_wait_for_device(tails.used(), tails.limit()) && self.dir.track_io(|| partition.write_unread_tail())
     }
 
     fn begin_drain_due_by(&self, due_ms: u64) {
@@ -213,6 +220,9 @@ impl Flusher {
         let failures = self.handled_syncfs_failures();
         let (mut flushes, mut orphans) = (Vec::new(), Vec::new());
         for (group, pin) in pins {
+            if !is_urgent && let Some(partition) = pin.partition.upgrade() {
+                self.write_unread_tail(&partition);
+            }
             match pin.partition.upgrade() {
                 // A running pass is syncing this partition and will unpin it.
                 Some(partition) if !partition.begin_segment_sync() => {}

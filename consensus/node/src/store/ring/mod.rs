@@ -22,8 +22,8 @@ mod policy;
 mod tests;
 mod write;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
@@ -37,6 +37,7 @@ pub(crate) use drain::Drain;
 pub(crate) use write::RingWrite;
 
 use crate::store::dirs::{Dirs, LogDir};
+use crate::store::partition::Partition;
 use drain::DrainProgress;
 use leftovers::LeftoverRing;
 use pins::Pins;
@@ -104,8 +105,8 @@ struct State {
     pins: Pins,
     /// The directory's share of the memory for tails.
     tail_bytes: usize,
-    /// The tails that are due to be written: the batches that stay, and how many bytes precede them.
-    due_tails: Vec<(AppendedRange, u64)>,
+    /// The partitions whose tails are due to be written, the batches that stay, and how many bytes precede them.
+    due_tails: Vec<(Weak<Partition>, AppendedRange, u64)>,
     /// Since when the ring has had something to free that no drain covers, on the monotonic clock.
     undrained_since_ms: Option<u64>,
     /// When an empty frame is due, to record that the last frame is durable.

@@ -8,7 +8,7 @@ pub(super) const DIRECT_BYTES_PER_PARTITION: u64 = 1 << 20;
 const MAX_PIECE_BYTES: u64 = 1 << 20;
 /// From this size on, a piece is also sent to the device at once. A ring write waits for all earlier writes, so little may be left
 /// for the drain.
-pub(super) const MIN_WRITEBACK_BYTES: u64 = 256 << 10;
+const MIN_WRITEBACK_BYTES: u64 = 256 << 10;
 
 /// A drain syncs this many segments in one step, one after the other. Ring writes use the device in between.
 pub(super) const SEGMENTS_PER_STEP: usize = 16;
@@ -20,6 +20,16 @@ pub(super) const CONFIRM_DELAY_MS: u64 = 800;
 /// How many bytes a partition collects before its tail is written, so that all tails fit into half of their budget.
 pub(super) fn piece_bytes(budget: usize, partitions: usize) -> u64 {
     MAX_PIECE_BYTES.min((budget / 2 / partitions.max(1)) as u64)
+}
+
+/// What a piece of this size is aligned to, if it is sent to the device at once.
+pub(super) fn writeback_alignment(bytes: u64) -> Option<u64> {
+    (bytes >= MIN_WRITEBACK_BYTES).then(|| 1 << (bytes.min(MAX_PIECE_BYTES) / 2).ilog2())
+}
+
+/// Whether the tails have room to grow while one is written past the page cache.
+pub(super) fn may_wait_for_device(used: usize, budget: usize) -> bool {
+    used < budget / 4 * 3
 }
 
 /// How long after its first frame a drain begins at the latest. With many partitions, it would otherwise keep the device busy.

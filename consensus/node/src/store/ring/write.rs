@@ -155,7 +155,9 @@ impl DirRing {
         let piece_bytes = policy::piece_bytes(state.tail_bytes, state.pins.len());
         for (partition, RingFlush { batches, .. }) in entries {
             if let Some(piece) = state.pins.add(partition, batches, reservation.position(), piece_bytes) {
-                state.due_tails.push((batches.clone(), piece));
+                state
+                    .due_tails
+                    .push((Arc::downgrade(partition), batches.clone(), piece));
             }
         }
         Some((ring, reservation, count))

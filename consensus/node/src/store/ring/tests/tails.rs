@@ -55,11 +55,11 @@ fn writing_a_tail_in_pieces_frees_its_memory_but_not_the_ring() {
     fixture.create_topic();
     (0..12).for_each(|_| fixture.produce(0, 64 << 10));
     let (dir, batch_len) = (&fixture.node.log_dirs()[0], fixture.batches().len() / 12);
-    let written = || fixture.disk.peek_cached(&SEGMENT).unwrap().len() / batch_len;
-    assert_eq!(written(), 1);
+    let written = || fixture.disk.peek_cached(&SEGMENT).unwrap().len();
+    assert_eq!(written(), batch_len);
     fixture.node.flusher().maintain_rings();
-    // A piece is half of the memory for tails.
-    assert_eq!((written(), dir.ring.tails.used() / batch_len), (8, 4));
+    // A piece is half of the memory for tails, and ends at an aligned position.
+    assert_eq!((written(), dir.ring.tails.used() / batch_len), (512 << 10, 4));
     assert!(fixture.ring_used() > 12 * batch_len as u64);
     assert_eq!(fixture.after_power_cut().ends(), [12, 0]);
 }
@@ -77,4 +77,30 @@ fn reopened_partition_restores_a_tail_that_could_not_be_written() {
         fixture.drain();
         fixture.after_kill().ends() == [4, 0]
     });
+}
+
+/// A piece ends inside a batch, whose value looks like the next batch here.
+#[test]
+fn batch_that_a_piece_ends_in_survives_a_crash() {
+    for crash in [Fixture::after_kill, Fixture::after_power_cut] {
+        let fixture = Fixture::open_with(SimulatedDisk::new(1), 4 << 20).unwrap();
+        fixture.create_topic();
+        let partition = fixture.partition(0);
+        for offset in 0..11i64 {
+            let next = fixture.batch(100).bytes;
+            let value = [&(offset + 1).to_be_bytes(), &next[8..], &[7; 60_000]].concat();
+            let mut batch = BatchBuilder::new(Codec::None);
+            batch.push(fixture.clock.wall_ms(), None, Some(&value), &[]);
+            let bytes = batch.build();
+            let batch = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
+            fixture.node.append_awaited(&partition, &batch).unwrap();
+            fixture.run_until_idle();
+        }
+        let batches = fixture.batches();
+        fixture.node.flusher().maintain_rings();
+        assert_eq!(fixture.disk.peek_cached(&SEGMENT).unwrap().len(), 512 << 10);
+        let fixture = crash(fixture);
+        assert!(fixture.ends() == [11, 0] && fixture.batches() == batches);
+        fixture.produce(0, 100);
+    }
 }

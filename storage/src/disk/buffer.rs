@@ -7,15 +7,15 @@ use std::io;
 
 use memmap2::MmapMut;
 
-/// Buffer size, which is also the maximum frame size.
-pub(super) const BUFFER_LEN: usize = 8 << 20;
+/// Buffer size, which is also the maximum size of a frame of the write-ahead ring.
+pub(crate) const BUFFER_LEN: usize = 8 << 20;
 const HUGE_PAGE: usize = 2 << 20;
 
 #[derive(Debug)]
-pub(super) struct Buffer(MmapMut);
+pub(crate) struct Buffer(MmapMut);
 
 impl Buffer {
-    pub(super) fn new() -> io::Result<Self> {
+    pub(crate) fn new() -> io::Result<Self> {
         // Pages take memory only once they are touched.
         let map = MmapMut::map_anon(BUFFER_LEN + HUGE_PAGE)?;
         #[cfg(all(target_os = "linux", not(weir_portable)))]
@@ -24,7 +24,7 @@ impl Buffer {
     }
 
     /// The first `len` aligned bytes. They start as zeroes and are not cleared between uses.
-    pub(super) fn aligned(&mut self, len: usize) -> &mut [u8] {
+    pub(crate) fn aligned(&mut self, len: usize) -> &mut [u8] {
         let shift = self.0.as_ptr().addr().wrapping_neg() % HUGE_PAGE;
         &mut self.0[shift..shift + len]
     }
