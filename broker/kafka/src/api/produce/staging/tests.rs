@@ -167,7 +167,7 @@ async fn staged_requests_get_the_responses_of_direct_ones() {
         ("idempotent", VERSION, ("stamped", 0, idempotent(0)), true, 0),
         ("duplicate", VERSION, ("stamped", 0, idempotent(0)), true, 0),
         ("gap", VERSION, ("stamped", 0, idempotent(5)), true, 45),
-        ("unknown partition", VERSION, ("other", 9, small()), true, 3),
+        ("unknown partition", VERSION, ("other", 9, small()), false, 3),
         ("unknown topic", VERSION, ("none", 0, small()), false, 3),
         ("corrupt", VERSION, ("other", 0, bad_crc.into()), false, 2),
         ("too large", VERSION, ("limited", 0, of(Codec::None, 200)), false, 10),
