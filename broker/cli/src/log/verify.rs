@@ -198,8 +198,9 @@ pub(super) fn verify_log(
     };
     let (mut notes, end) = (Vec::new(), verified.next_offset);
     let is_in_ring = |group| rings.batches(group).continuation_of(end) > end;
-    if verified.is_damage_unsynced && partition.raft_group_id().is_some_and(is_in_ring) {
-        verified.torn_tail = verified.damage.take();
+    if partition.raft_group_id().is_some_and(is_in_ring) {
+        // A segment that ends inside a batch of the ring is normal after a kill.
+        verified.torn_tail = verified.damage.take_if(|_| verified.is_damage_unsynced);
     }
     if let Some(reason) = &partition.topic_id_error {
         notes.push(format!("its partition.metadata cannot be read: {reason}"));

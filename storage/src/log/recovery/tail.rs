@@ -65,7 +65,7 @@ impl Recovery<'_> {
                     if self.stop != StopKind::Rebooted {
                         return self.quarantine_at(log, corrupt_at(i, 0, reason));
                     }
-                    cut_bytes = self.truncate(&mut log, end, i, reason)?;
+                    cut_bytes = self.truncate(&mut log, end, i, Some(reason))?;
                     break;
                 }
                 self.seal(&mut log, &segments[i - 1]);
@@ -78,13 +78,15 @@ impl Recovery<'_> {
                 TailStatus::Corrupt { position, reason } if ring.get(terms.index + 1, terms.term).is_none() => {
                     return self.quarantine_at(log, corrupt_at(i, position, reason));
                 }
-                TailStatus::Torn { reason } => reason,
+                // Tails are written in pieces that end inside a batch, so this is no reason for a warning.
+                TailStatus::Torn { .. } if ring.get(terms.index + 1, terms.term).is_some() => None,
+                TailStatus::Torn { reason } => Some(reason),
                 // A corrupt batch gets here only if the ring still has it. Then the segment's sync failed, and the page
                 // cache has dropped the batch since.
                 TailStatus::Lost { reason } | TailStatus::Corrupt { reason, .. } => {
                     self.mark_failed_sync()?;
                     has_failed_sync = true;
-                    reason
+                    Some(reason)
                 }
             };
             cut_bytes = self.truncate(&mut log, end, i + 1, reason)?;
@@ -197,8 +199,9 @@ impl Recovery<'_> {
         }
     }
 
-    /// Truncates the log at `end`, keeping the first `keep` segments. Returns the number of bytes removed.
-    fn truncate(&self, log: &mut Log, end: LogPosition, keep: usize, reason: String) -> Result<u64, LogError> {
+    /// Truncates the log at `end`, keeping the first `keep` segments, and warns if there is a `reason`. Returns the number of bytes
+    /// removed.
+    fn truncate(&self, log: &mut Log, end: LogPosition, keep: usize, reason: Option<String>) -> Result<u64, LogError> {
         let marked = self.group.synced_mark.map_or(0, |mark| mark.next_offset);
         assert!(
             end.offset >= marked,
@@ -209,10 +212,12 @@ impl Recovery<'_> {
         let last = segments[keep - 1].clone();
         let dropped: u64 = segments[keep..].iter().map(|segment| segment.size()).sum();
         let bytes = last.size() - end.position + dropped;
-        tracing::warn!(
-            segment = %self.files.path(last.base_offset(), LOG).display(),
-            position = end.position, bytes, reason, "truncating the unsynced tail"
-        );
+        if let Some(reason) = reason {
+            tracing::warn!(
+                segment = %self.files.path(last.base_offset(), LOG).display(),
+                position = end.position, bytes, reason, "truncating the unsynced tail"
+            );
+        }
         // Remove the newest segment first, so that a crash leaves no gap.
         log.drop_segments(&segments[keep..])?;
         log.drop_snapshots_above(end.offset)?;
